@@ -1,4 +1,5 @@
 """Makes MkDocs read the pages from the directory that holds mkdocs.yml."""
+
 import os
 
 

@@ -10,6 +10,7 @@ For each kind of fault, the script prints how long the API server accepted no wr
 change was lost or an outage lasted longer than --outage seconds (default 5). It needs root for network namespaces,
 /dev/net/tun and Go. The Go tool in tests/go/crash runs the members and injects the faults.
 """
+
 import argparse
 import contextlib
 import json
@@ -21,7 +22,7 @@ import time
 from tests.harness import golang, wait_until
 from tests.harness.apiserver import Api, ApiServer, check, config_map
 
-MAPS = "/api/v1/namespaces/default/configmaps"
+MAPS = '/api/v1/namespaces/default/configmaps'
 
 
 class Writer(threading.Thread):
@@ -36,14 +37,16 @@ class Writer(threading.Thread):
         n = 0
         while not self.stop.is_set():
             n += 1
-            name = "w%d-%d" % (self.number, n % 50)
+            name = 'w%d-%d' % (self.number, n % 50)
             self.asked[name] = n
             try:
                 if name not in self.acknowledged:
-                    status, reply = self.api.call("POST", MAPS, config_map(name, str(n)))
+                    status, reply = self.api.call('POST', MAPS, config_map(name, str(n)))
                 # The status 409 means that an earlier create succeeded, but its response was lost.
                 if name in self.acknowledged or status == 409:
-                    status, reply = self.api.call("PATCH", MAPS + "/" + name, {"data": {"value": str(n)}})
+                    status, reply = self.api.call(
+                        'PATCH', MAPS + '/' + name, {'data': {'value': str(n)}}
+                    )
             except OSError:
                 status, reply = 0, None
             if status in (200, 201):
@@ -58,20 +61,23 @@ class Writer(threading.Thread):
 
 def follow(api, stop, seen):
     """Watches all ConfigMaps. When the watch ends, resumes it from the last version, as an informer does."""
-    version = api.call("GET", MAPS, query={"limit": 1})[1]["metadata"]["resourceVersion"]
+    version = api.call('GET', MAPS, query={'limit': 1})[1]['metadata']['resourceVersion']
     while not stop.is_set():
         try:
-            for event in api.watch(MAPS, {"resourceVersion": version, "allowWatchBookmarks": "true", "timeoutSeconds": 300}):
-                if event["type"] == "ERROR":
-                    code = event["object"].get("code")
-                    seen.setdefault("", []).append(code)
+            for event in api.watch(
+                MAPS,
+                {'resourceVersion': version, 'allowWatchBookmarks': 'true', 'timeoutSeconds': 300},
+            ):
+                if event['type'] == 'ERROR':
+                    code = event['object'].get('code')
+                    seen.setdefault('', []).append(code)
                     if code == 410:
-                        version = "0"
+                        version = '0'
                     break
-                meta = event["object"]["metadata"]
-                version = meta["resourceVersion"]
-                if event["type"] in ("ADDED", "MODIFIED"):
-                    seen.setdefault(meta["name"], []).append(int(event["object"]["data"]["value"]))
+                meta = event['object']['metadata']
+                version = meta['resourceVersion']
+                if event['type'] in ('ADDED', 'MODIFIED'):
+                    seen.setdefault(meta['name'], []).append(int(event['object']['data']['value']))
         except (OSError, ValueError):
             pass
         time.sleep(0.05)
@@ -79,24 +85,44 @@ def follow(api, stop, seen):
 
 def main():
     p = argparse.ArgumentParser()
-    p.add_argument("--server", required=True)
-    p.add_argument("--apiserver-dir", required=True)
-    p.add_argument("--work", required=True)
-    p.add_argument("--minutes", type=float, default=30)
-    p.add_argument("--every", type=float, default=10)
-    p.add_argument("--outage", type=float, default=5)
-    p.add_argument("--port", type=int, default=16443)
-    p.add_argument("--seed", type=int, default=1)
+    p.add_argument('--server', required=True)
+    p.add_argument('--apiserver-dir', required=True)
+    p.add_argument('--work', required=True)
+    p.add_argument('--minutes', type=float, default=30)
+    p.add_argument('--every', type=float, default=10)
+    p.add_argument('--outage', type=float, default=5)
+    p.add_argument('--port', type=int, default=16443)
+    p.add_argument('--seed', type=int, default=1)
     a = p.parse_args()
     os.makedirs(a.work, exist_ok=True)
-    where = os.path.join(a.work, "cluster.json")
+    where = os.path.join(a.work, 'cluster.json')
     if os.path.exists(where):
         os.remove(where)
-    program = golang.build(golang.MODULE, "./crash", golang.TOOLS / "crash")
+    program = golang.build(golang.MODULE, './crash', golang.TOOLS / 'crash')
     cluster = subprocess.Popen(
-        [program, "-server", os.path.abspath(a.server), "-members", "3", "-namespaces", "-tls", "-hold", where, "-seed", str(a.seed),
-         "-for", "%ds" % (a.minutes * 60), "-every", "%gs" % a.every, "-dir", os.path.join(a.work, "cluster")],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        [
+            program,
+            '-server',
+            os.path.abspath(a.server),
+            '-members',
+            '3',
+            '-namespaces',
+            '-tls',
+            '-hold',
+            where,
+            '-seed',
+            str(a.seed),
+            '-for',
+            '%ds' % (a.minutes * 60),
+            '-every',
+            '%gs' % a.every,
+            '-dir',
+            os.path.join(a.work, 'cluster'),
+        ],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     with contextlib.ExitStack() as at_end:
         # These run in reverse order. Closing stdin tells the fault injector to exit. It gets time to
         # repair its last fault and remove its network namespaces.
@@ -104,13 +130,19 @@ def main():
         at_end.callback(cluster.wait, 120)
         at_end.callback(cluster.stdin.close)
         wait_until(lambda: os.path.exists(where) or cluster.poll() is not None, timeout=300)
-        check("the cluster started", os.path.exists(where))
-        with open(where, encoding="utf-8") as f:
+        check('the cluster started', os.path.exists(where))
+        with open(where, encoding='utf-8') as f:
             at = json.load(f)
-        api = ApiServer(a.apiserver_dir, os.path.join(a.work, "api"), at["endpoints"], a.port, tls=(at["ca"], at["cert"], at["key"]))
+        api = ApiServer(
+            a.apiserver_dir,
+            os.path.join(a.work, 'api'),
+            at['endpoints'],
+            a.port,
+            tls=(at['ca'], at['cert'], at['key']),
+        )
         at_end.callback(api.close)
         stop, successes, seen = threading.Event(), [], {}
-        impatient = Api(os.path.join(a.work, "api"), a.port, timeout=2)
+        impatient = Api(os.path.join(a.work, 'api'), a.port, timeout=2)
         writers = [Writer(impatient, i, stop, successes) for i in range(8)]
         watcher = threading.Thread(target=follow, args=(api, stop, seen), daemon=True)
         for t in [*writers, watcher]:
@@ -118,13 +150,17 @@ def main():
         faults = []
         for line in cluster.stdout:
             words = line.split()
-            if words == ["quiet"]:
+            if words == ['quiet']:
                 break
-            if len(words) == 4 and words[1].isalpha() or "one-way" in words:
-                faults.append((float(words[0]), " ".join(words[1:3])))
-                print(time.strftime("%H:%M:%S"), " ".join(words[1:]), flush=True)
-        check("the cluster survived %d faults" % len(faults), cluster.poll() is None and bool(faults))
-        time.sleep(5)  # Keeps the load running, so that an outage after the last fault is measured too.
+            if len(words) == 4 and words[1].isalpha() or 'one-way' in words:
+                faults.append((float(words[0]), ' '.join(words[1:3])))
+                print(time.strftime('%H:%M:%S'), ' '.join(words[1:]), flush=True)
+        check(
+            'the cluster survived %d faults' % len(faults), cluster.poll() is None and bool(faults)
+        )
+        time.sleep(
+            5
+        )  # Keeps the load running, so that an outage after the last fault is measured too.
         stop.set()
         for w in writers:
             w.join(60)
@@ -133,26 +169,51 @@ def main():
         ends = [at for at, _ in faults[1:]] + [time.time()]
         for (begin, name), end in zip(faults, ends):
             near = [t for t in successes if begin - 1 <= t <= end + 1]
-            gap = max((y - x for x, y in zip(near, near[1:])), default=float("inf"))
+            gap = max((y - x for x, y in zip(near, near[1:])), default=float('inf'))
             outages.setdefault(name, []).append(gap)
         for name, gaps in sorted(outages.items()):
             gaps.sort()
-            print("%-18s %3d times; no write for p50 %.2f s, max %.2f s" % (name, len(gaps), gaps[len(gaps) // 2], gaps[-1]))
+            print(
+                '%-18s %3d times; no write for p50 %.2f s, max %.2f s'
+                % (name, len(gaps), gaps[len(gaps) // 2], gaps[-1])
+            )
         worst = max(g for gaps in outages.values() for g in gaps)
-        check("the API server writes again within %g s of each fault" % a.outage, worst <= a.outage, worst)
-        status, listed = api.call("GET", MAPS)
-        held = {m["metadata"]["name"]: int(m["data"]["value"]) for m in listed["items"] if m["metadata"]["name"].startswith("w")}
-        lost = [(n, v, held.get(n)) for w in writers for n, v in w.acknowledged.items() if not v <= held.get(n, -1) <= w.asked[n]]
+        check(
+            'the API server writes again within %g s of each fault' % a.outage,
+            worst <= a.outage,
+            worst,
+        )
+        status, listed = api.call('GET', MAPS)
+        held = {
+            m['metadata']['name']: int(m['data']['value'])
+            for m in listed['items']
+            if m['metadata']['name'].startswith('w')
+        }
+        lost = [
+            (n, v, held.get(n))
+            for w in writers
+            for n, v in w.acknowledged.items()
+            if not v <= held.get(n, -1) <= w.asked[n]
+        ]
         total = len(successes)
-        check("%d acknowledged changes, none lost (%d requests failed meanwhile)" % (total, sum(w.errors for w in writers)),
-              not lost and not any(w.strange for w in writers), (lost[:3], [w.strange[:1] for w in writers]))
+        check(
+            '%d acknowledged changes, none lost (%d requests failed meanwhile)'
+            % (total, sum(w.errors for w in writers)),
+            not lost and not any(w.strange for w in writers),
+            (lost[:3], [w.strange[:1] for w in writers]),
+        )
 
         def unseen():
             return [n for n, v in held.items() if seen.get(n, [None])[-1] != v]
-        wait_until(lambda: not unseen(), lambda: f"the watch missed the last change of {unseen()[:3]}", timeout=10)
+
+        wait_until(
+            lambda: not unseen(),
+            lambda: f'the watch missed the last change of {unseen()[:3]}',
+            timeout=10,
+        )
         disorder = [n for n, values in seen.items() if n and values != sorted(values)]
         check("the watch saw every object's changes in order", not disorder, disorder[:3])
 
 
-if __name__ == "__main__":
+if __name__ == '__main__':
     main()

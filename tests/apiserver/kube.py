@@ -5,6 +5,7 @@ Usage: kube.py --apiserver-dir DIR --etcd http://127.0.0.1:PORT --work DIR [--po
 The apiserver directory contains the kube-apiserver binary. --scale 0.1 creates a tenth of the objects, for a quick run.
 The script prints one line per check and exits with status 1 when a check fails.
 """
+
 import argparse
 import concurrent.futures
 import contextlib
@@ -32,13 +33,24 @@ def parallel(work, items):
 
 def has_each_map_once(items, maps):
     names = [item['metadata']['name'] for item in items]
-    return sorted(name for name in names if name.startswith('map-')) == sorted(f'map-{i}' for i in range(maps))
+    return sorted(name for name in names if name.startswith('map-')) == sorted(
+        f'map-{i}' for i in range(maps)
+    )
 
 
 def create_maps(api, namespaces, maps):
-    parallel(lambda i: api.request('POST', '/api/v1/namespaces', {'metadata': {'name': f'ns-{i}'}}), range(namespaces))
-    parallel(lambda i: api.request('POST', f'/api/v1/namespaces/ns-{i % namespaces}/configmaps', config_map(f'map-{i}', 'x' * 200)),
-             range(maps))
+    parallel(
+        lambda i: api.request('POST', '/api/v1/namespaces', {'metadata': {'name': f'ns-{i}'}}),
+        range(namespaces),
+    )
+    parallel(
+        lambda i: api.request(
+            'POST',
+            f'/api/v1/namespaces/ns-{i % namespaces}/configmaps',
+            config_map(f'map-{i}', 'x' * 200),
+        ),
+        range(maps),
+    )
 
 
 def paging(api, maps):
@@ -56,22 +68,37 @@ def paging_across_compaction(api, store_port):
     token = api.request('GET', ALL_MAPS, query={'limit': 10})['metadata']['continue']
     for i in range(20):
         api.request('PATCH', f'{FIRST_MAPS}/map-0', {'data': {'touch': str(i)}})
-    header = json.loads(http_request(store_port, 'POST', '/v3/kv/range', json.dumps({'key': encode('x')}))[1])['header']
-    status, body = http_request(store_port, 'POST', '/v3/kv/compaction', json.dumps({'revision': header['revision']}))
+    header = json.loads(
+        http_request(store_port, 'POST', '/v3/kv/range', json.dumps({'key': encode('x')}))[1]
+    )['header']
+    status, body = http_request(
+        store_port, 'POST', '/v3/kv/compaction', json.dumps({'revision': header['revision']})
+    )
     check('the store compacts', status == 200, body)
     status, expired = api.call('GET', ALL_MAPS, query={'limit': 10, 'continue': token})
-    check('a page across a compaction is 410, with a fresh token', status == 410 and expired['metadata'].get('continue'), expired)
-    page = api.request('GET', ALL_MAPS, query={'limit': 10, 'continue': expired['metadata']['continue']})
+    check(
+        'a page across a compaction is 410, with a fresh token',
+        status == 410 and expired['metadata'].get('continue'),
+        expired,
+    )
+    page = api.request(
+        'GET', ALL_MAPS, query={'limit': 10, 'continue': expired['metadata']['continue']}
+    )
     check('the fresh token continues the list', len(page['items']) == 10, page)
 
 
 def watching(api, updates):
-    version = api.request('POST', FIRST_MAPS, config_map('watched', 'first'))['metadata']['resourceVersion']
+    version = api.request('POST', FIRST_MAPS, config_map('watched', 'first'))['metadata'][
+        'resourceVersion'
+    ]
     values = [str(i) for i in range(updates)]
 
     def follow():
         seen, has_bookmark = [], False
-        for event in api.watch(FIRST_MAPS, {'resourceVersion': version, 'allowWatchBookmarks': 'true', 'timeoutSeconds': 120}):
+        for event in api.watch(
+            FIRST_MAPS,
+            {'resourceVersion': version, 'allowWatchBookmarks': 'true', 'timeoutSeconds': 120},
+        ):
             has_bookmark |= event['type'] == 'BOOKMARK'
             if event['type'] == 'MODIFIED':
                 seen.append(event['object']['data']['value'])
@@ -89,14 +116,27 @@ def watching(api, updates):
 
 def watch_list(api, maps):
     items, ended = [], False
-    for event in api.watch(ALL_MAPS, {'sendInitialEvents': 'true', 'resourceVersionMatch': 'NotOlderThan',
-                                      'allowWatchBookmarks': 'true', 'timeoutSeconds': 60}):
+    for event in api.watch(
+        ALL_MAPS,
+        {
+            'sendInitialEvents': 'true',
+            'resourceVersionMatch': 'NotOlderThan',
+            'allowWatchBookmarks': 'true',
+            'timeoutSeconds': 60,
+        },
+    ):
         assert event['type'] != 'ERROR', event
         if event['type'] == 'ADDED':
             items.append(event['object'])
-        elif ended := 'k8s.io/initial-events-end' in event['object']['metadata'].get('annotations', {}):
+        elif ended := 'k8s.io/initial-events-end' in event['object']['metadata'].get(
+            'annotations', {}
+        ):
             break
-    check('WatchList: all initial events and their end', ended and has_each_map_once(items, maps), len(items))
+    check(
+        'WatchList: all initial events and their end',
+        ended and has_each_map_once(items, maps),
+        len(items),
+    )
 
 
 def wait_for_widgets(api):
@@ -105,19 +145,53 @@ def wait_for_widgets(api):
 
 
 def create_widgets(api, count):
-    schema = {'type': 'object', 'properties': {'spec': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}}}
-    api.request('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
-        'metadata': {'name': 'widgets.example.org'},
-        'spec': {'group': 'example.org', 'scope': 'Namespaced', 'names': {'plural': 'widgets', 'kind': 'Widget'},
-                 'versions': [{'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': schema}}]}})
+    schema = {
+        'type': 'object',
+        'properties': {'spec': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}},
+    }
+    api.request(
+        'POST',
+        '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
+        {
+            'metadata': {'name': 'widgets.example.org'},
+            'spec': {
+                'group': 'example.org',
+                'scope': 'Namespaced',
+                'names': {'plural': 'widgets', 'kind': 'Widget'},
+                'versions': [
+                    {
+                        'name': 'v1',
+                        'served': True,
+                        'storage': True,
+                        'schema': {'openAPIV3Schema': schema},
+                    }
+                ],
+            },
+        },
+    )
     wait_for_widgets(api)
-    parallel(lambda i: api.request('POST', WIDGETS, {
-        'apiVersion': 'example.org/v1', 'kind': 'Widget', 'metadata': {'name': f'w-{i}'}, 'spec': {'size': i}}), range(count))
+    parallel(
+        lambda i: api.request(
+            'POST',
+            WIDGETS,
+            {
+                'apiVersion': 'example.org/v1',
+                'kind': 'Widget',
+                'metadata': {'name': f'w-{i}'},
+                'spec': {'size': i},
+            },
+        ),
+        range(count),
+    )
 
 
 def create_and_renew_leases(api, count):
     def create(i):
-        return api.request('POST', LEASES, {'metadata': {'name': f'node-{i}'}, 'spec': {'holderIdentity': f'node-{i}'}})
+        return api.request(
+            'POST',
+            LEASES,
+            {'metadata': {'name': f'node-{i}'}, 'spec': {'holderIdentity': f'node-{i}'}},
+        )
 
     def renew(lease):
         lease['spec']['renewTime'] = time.strftime('%Y-%m-%dT%H:%M:%S.000000Z', time.gmtime())
@@ -130,15 +204,34 @@ def create_and_renew_leases(api, count):
 
 
 def events_expire(api, count):
-    event = {'reason': 'Test', 'message': 'm', 'type': 'Normal', 'involvedObject': {'kind': 'Pod', 'namespace': 'ns-3', 'name': 'p'}}
-    parallel(lambda i: api.request('POST', EVENTS, {**event, 'metadata': {'name': f'event-{i}'}}), range(count))
-    wait_until(lambda: not api.request('GET', EVENTS)['items'], lambda: 'Events outlive their TTL', EVENT_TTL_S + 90, interval=0.2)
+    event = {
+        'reason': 'Test',
+        'message': 'm',
+        'type': 'Normal',
+        'involvedObject': {'kind': 'Pod', 'namespace': 'ns-3', 'name': 'p'},
+    }
+    parallel(
+        lambda i: api.request('POST', EVENTS, {**event, 'metadata': {'name': f'event-{i}'}}),
+        range(count),
+    )
+    wait_until(
+        lambda: not api.request('GET', EVENTS)['items'],
+        lambda: 'Events outlive their TTL',
+        EVENT_TTL_S + 90,
+        interval=0.2,
+    )
 
 
 def full_lists(api, when, maps, widgets, leases):
     wait_for_widgets(api)
-    check(f'all ConfigMaps are listed {when}', has_each_map_once(api.request('GET', ALL_MAPS)['items'], maps))
-    check(f'all custom resources are listed {when}', len(api.request('GET', WIDGETS)['items']) == widgets)
+    check(
+        f'all ConfigMaps are listed {when}',
+        has_each_map_once(api.request('GET', ALL_MAPS)['items'], maps),
+    )
+    check(
+        f'all custom resources are listed {when}',
+        len(api.request('GET', WIDGETS)['items']) == widgets,
+    )
     check(f'all Leases are listed {when}', len(api.request('GET', LEASES)['items']) == leases)
 
 
@@ -154,7 +247,9 @@ def main():
 
     def start():
         flags = [f'--event-ttl={EVENT_TTL_S}s', '--feature-gates=ListFromCacheSnapshot=false']
-        return contextlib.closing(ApiServer(args.apiserver_dir, args.work, args.etcd, args.port, *flags))
+        return contextlib.closing(
+            ApiServer(args.apiserver_dir, args.work, args.etcd, args.port, *flags)
+        )
 
     with start() as api:
         create_maps(api, max(4, int(200 * args.scale)), maps)

@@ -4,15 +4,16 @@ Usage: revert.py --bin DIR --apiserver-dir DIR
 
 The directories are those of undelete.py. The script prints one line per check and exits with status 1 when a check fails.
 """
+
 import argparse
 import base64
 import os
 import re
 
+from tests.apiserver.undelete import ControlPlane
 from tests.harness import encode, set_bin_dir
 from tests.harness.apiserver import check
 from tests.harness.backups import BackupCluster, now, state
-from tests.apiserver.undelete import ControlPlane
 
 CORE, APPS = '/api/v1/namespaces/shop', '/apis/apps/v1/namespaces/shop'
 WIDGETS = '/apis/example.com/v1/namespaces/shop/widgets'
@@ -23,7 +24,9 @@ class Shop(ControlPlane):
     def apply(self, path, manifest):
         """Returns False after a conflict, or if the resource is not served yet."""
         named = {**manifest, 'metadata': {'name': os.path.basename(path)}}
-        status, reply = self.api.call('PATCH', path + '?fieldManager=pipeline', named, content='application/apply-patch+yaml')
+        status, reply = self.api.call(
+            'PATCH', path + '?fieldManager=pipeline', named, content='application/apply-patch+yaml'
+        )
         assert status in (200, 201, 404, 409), reply
         return status < 300
 
@@ -34,8 +37,16 @@ class Shop(ControlPlane):
         """Returns whether the pods of `app` are as given. Reports them as ready, as a kubelet would."""
         pods = self.request('GET', f'{CORE}/pods?labelSelector=app={app}')['items']
         for pod in pods:
-            self.api.call('PATCH', f'{CORE}/pods/{pod["metadata"]["name"]}/status', {'status': {
-                'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}]}})
+            self.api.call(
+                'PATCH',
+                f'{CORE}/pods/{pod["metadata"]["name"]}/status',
+                {
+                    'status': {
+                        'phase': 'Running',
+                        'conditions': [{'type': 'Ready', 'status': 'True'}],
+                    }
+                },
+            )
         return [pod['spec']['containers'][0]['image'] for pod in pods] == [image] * count
 
 
@@ -52,34 +63,63 @@ def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: Tr
 
     found = shop.ctl('history', '--namespace', 'shop', '--since', moment, '--diff')
     diff = re.findall(r'(?m)^(?:@@|[-+ ]).*', found.stdout)
-    check(f'{name}: history shows the edit and its author in a short diff', len(diff) <= DIFF_LINES_MAX
-          and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None and 'kubectl-patch' in found.stdout, found)
+    check(
+        f'{name}: history shows the edit and its author in a short diff',
+        len(diff) <= DIFF_LINES_MAX
+        and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None
+        and 'kubectl-patch' in found.stdout,
+        found,
+    )
     done = shop.ctl('revert', name, '-n', 'shop', '--at', moment, '--yes')
-    check(f'{name}: reverted from the backups', done.returncode == 0 and 'from the backups' in done.stdout, done)
+    check(
+        f'{name}: reverted from the backups',
+        done.returncode == 0 and 'from the backups' in done.stdout,
+        done,
+    )
     shop.wait(lambda: settled('1.4'))
     after = shop.request('GET', path)
     generation = bad['metadata'].get('generation')
-    check(f'{name}: it has the earlier content, its UID and the next generation',
-          (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
-          == (good[part], good['metadata']['uid'], generation and generation + 1), after)
+    check(
+        f'{name}: it has the earlier content, its UID and the next generation',
+        (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
+        == (good[part], good['metadata']['uid'], generation and generation + 1),
+        after,
+    )
     found = shop.ctl('history', name, '-n', 'shop', '--since', moment)
     check(f'{name}: history names the revert', 'mainstayctl-revert' in found.stdout, found)
-    check(f'{name}: its first manager can apply without a conflict', shop.apply(path, manifest('1.6')))
+    check(
+        f'{name}: its first manager can apply without a conflict', shop.apply(path, manifest('1.6'))
+    )
 
 
 def revert_workload(shop, kind, short, app, count, **spec):
     path = f'{APPS}/{kind.lower()}s/{app}'
 
     def manifest(version):
-        return {'apiVersion': 'apps/v1', 'kind': kind, 'spec': {**spec, 'selector': {'matchLabels': {'app': app}}, 'template': {
-            'metadata': {'labels': {'app': app}},
-            'spec': {'tolerations': [{'operator': 'Exists'}], 'containers': [{'name': app, 'image': f'shop/{app}:{version}'}]}}}}
+        return {
+            'apiVersion': 'apps/v1',
+            'kind': kind,
+            'spec': {
+                **spec,
+                'selector': {'matchLabels': {'app': app}},
+                'template': {
+                    'metadata': {'labels': {'app': app}},
+                    'spec': {
+                        'tolerations': [{'operator': 'Exists'}],
+                        'containers': [{'name': app, 'image': f'shop/{app}:{version}'}],
+                    },
+                },
+            },
+        }
 
     def settled(version):
         item = shop.request('GET', path)
         status = item['status']
-        return (shop.runs(app, f'shop/{app}:{version}', count) and status.get('observedGeneration') == item['metadata']['generation']
-                and status.get('availableReplicas', status.get('numberAvailable')) == count)
+        return (
+            shop.runs(app, f'shop/{app}:{version}', count)
+            and status.get('observedGeneration') == item['metadata']['generation']
+            and status.get('availableReplicas', status.get('numberAvailable')) == count
+        )
 
     edit_and_revert(shop, f'{short}/{app}', path, manifest, 'spec', settled)
 
@@ -88,45 +128,121 @@ def expect_refusal(shop, name, path, change, reason):
     revision = shop.request('GET', path)['metadata']['resourceVersion']
     shop.patch(path, change)
     done = shop.ctl('revert', name, '-n', 'shop', '--at', revision, '--yes')
-    check(f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done)
+    check(
+        f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done
+    )
 
 
 def repair_piped_value(shop):
     """Appends a newline to the Deployment, as `get | put` does."""
     shop.manager.kill()
-    stored, = shop.member.call('kv/range', {'key': encode('/registry/deployments/shop/web')})['kvs']
+    (stored,) = shop.member.call('kv/range', {'key': encode('/registry/deployments/shop/web')})[
+        'kvs'
+    ]
     revision = str(state(shop.member)[0])
-    shop.member.call('kv/put', {'key': stored['key'], 'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode()})
-    check('a stray newline breaks the object', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500)
+    shop.member.call(
+        'kv/put',
+        {
+            'key': stored['key'],
+            'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode(),
+        },
+    )
+    check(
+        'a stray newline breaks the object',
+        shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500,
+    )
     done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--at', revision, '--yes')
-    check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout, done)
+    check(
+        'revert repairs it',
+        shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout,
+        done,
+    )
 
 
 def revert_custom_resource(shop):
-    schema = {'type': 'object', 'properties': {'spec': {'type': 'object', 'properties': {
-        'version': {'type': 'string'}, 'size': {'type': 'integer', 'x-kubernetes-validations': [{'rule': 'self >= oldSelf'}]}}}}}
-    shop.request('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
-        'metadata': {'name': 'widgets.example.com'},
-        'spec': {'group': 'example.com', 'scope': 'Namespaced', 'names': {'plural': 'widgets', 'kind': 'Widget'},
-                 'versions': [{'name': 'v1', 'served': True, 'storage': True, 'schema': {'openAPIV3Schema': schema}}]}})
-    edit_and_revert(shop, 'widget/blue', f'{WIDGETS}/blue', lambda version: {
-        'apiVersion': 'example.com/v1', 'kind': 'Widget', 'spec': {'version': version, 'size': 2**53 + 1}}, 'spec')
+    schema = {
+        'type': 'object',
+        'properties': {
+            'spec': {
+                'type': 'object',
+                'properties': {
+                    'version': {'type': 'string'},
+                    'size': {
+                        'type': 'integer',
+                        'x-kubernetes-validations': [{'rule': 'self >= oldSelf'}],
+                    },
+                },
+            }
+        },
+    }
+    shop.request(
+        'POST',
+        '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
+        {
+            'metadata': {'name': 'widgets.example.com'},
+            'spec': {
+                'group': 'example.com',
+                'scope': 'Namespaced',
+                'names': {'plural': 'widgets', 'kind': 'Widget'},
+                'versions': [
+                    {
+                        'name': 'v1',
+                        'served': True,
+                        'storage': True,
+                        'schema': {'openAPIV3Schema': schema},
+                    }
+                ],
+            },
+        },
+    )
+    edit_and_revert(
+        shop,
+        'widget/blue',
+        f'{WIDGETS}/blue',
+        lambda version: {
+            'apiVersion': 'example.com/v1',
+            'kind': 'Widget',
+            'spec': {'version': version, 'size': 2**53 + 1},
+        },
+        'spec',
+    )
     expect_refusal(shop, 'widget/blue', f'{WIDGETS}/blue', {'spec': {'size': 2**54}}, 'spec.size')
 
 
 def undo_after_rollout(shop):
     """Runs only `history` and the command that it prints, after a bad edit has replaced 200 pods."""
+
     def template(image):
-        return {'metadata': {'labels': {'app': 'big'}}, 'spec': {'containers': [{'name': 'big', 'image': image}]}}
-    shop.create('deployments', 'shop', 'big', spec={
-        'replicas': 200, 'selector': {'matchLabels': {'app': 'big'}}, 'template': template('good')})
+        return {
+            'metadata': {'labels': {'app': 'big'}},
+            'spec': {'containers': [{'name': 'big', 'image': image}]},
+        }
+
+    shop.create(
+        'deployments',
+        'shop',
+        'big',
+        spec={
+            'replicas': 200,
+            'selector': {'matchLabels': {'app': 'big'}},
+            'template': template('good'),
+        },
+    )
     shop.wait(lambda: shop.runs('big', 'good', 200))
     shop.patch(f'{APPS}/deployments/big', {'spec': {'template': template('bad')}})
     shop.wait(lambda: shop.runs('big', 'bad', 200))
     found = shop.ctl('history', '--since=15m')
     command = re.search(r'To undo .*: mainstayctl (revert deploy/big .*)', found.stdout)
-    check('after a rollout, history names the command that undoes the edit', command is not None, found)
-    check('that command succeeds', (done := shop.ctl(*command[1].split(), '--yes')).returncode == 0, done)
+    check(
+        'after a rollout, history names the command that undoes the edit',
+        command is not None,
+        found,
+    )
+    check(
+        'that command succeeds',
+        (done := shop.ctl(*command[1].split(), '--yes')).returncode == 0,
+        done,
+    )
     shop.wait(lambda: shop.runs('big', 'good', 200))
 
 
@@ -135,8 +251,12 @@ def revert_encrypted_secret(shop):
     shop.create('secrets', 'shop', 'login', stringData={'password': 'good'})
     good = shop.request('GET', path := f'{CORE}/secrets/login')
     shop.patch(path, {'stringData': {'password': 'bad'}})
-    done = shop.ctl('revert', 'secret/login', '-n', 'shop', '--at', good['metadata']['resourceVersion'], '--yes')
-    check('an encrypted Secret is reverted', shop.request('GET', path)['data'] == good['data'], done)
+    done = shop.ctl(
+        'revert', 'secret/login', '-n', 'shop', '--at', good['metadata']['resourceVersion'], '--yes'
+    )
+    check(
+        'an encrypted Secret is reverted', shop.request('GET', path)['data'] == good['data'], done
+    )
 
 
 def main():
@@ -152,12 +272,38 @@ def main():
         revert_workload(shop, 'StatefulSet', 'sts', 'db', 1)
         shop.request('POST', '/api/v1/nodes', {'metadata': {'name': 'node'}})
         revert_workload(shop, 'DaemonSet', 'ds', 'agent', 1)
-        edit_and_revert(shop, 'cm/settings', f'{CORE}/configmaps/settings', lambda version: {
-            'apiVersion': 'v1', 'kind': 'ConfigMap', 'data': {'version': version}}, 'data')
-        expect_refusal(shop, 'cm/settings', f'{CORE}/configmaps/settings', {'immutable': True}, 'immutable')
-        edit_and_revert(shop, 'svc/web', f'{CORE}/services/web', lambda version: {'apiVersion': 'v1', 'kind': 'Service', 'spec': {
-            'type': 'NodePort', 'selector': {'version': version}, 'ports': [{'port': 80, 'nodePort': 30080}]}}, 'spec')
-        expect_refusal(shop, 'svc/web', f'{CORE}/services/web', {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}}, 'ports')
+        edit_and_revert(
+            shop,
+            'cm/settings',
+            f'{CORE}/configmaps/settings',
+            lambda version: {'apiVersion': 'v1', 'kind': 'ConfigMap', 'data': {'version': version}},
+            'data',
+        )
+        expect_refusal(
+            shop, 'cm/settings', f'{CORE}/configmaps/settings', {'immutable': True}, 'immutable'
+        )
+        edit_and_revert(
+            shop,
+            'svc/web',
+            f'{CORE}/services/web',
+            lambda version: {
+                'apiVersion': 'v1',
+                'kind': 'Service',
+                'spec': {
+                    'type': 'NodePort',
+                    'selector': {'version': version},
+                    'ports': [{'port': 80, 'nodePort': 30080}],
+                },
+            },
+            'spec',
+        )
+        expect_refusal(
+            shop,
+            'svc/web',
+            f'{CORE}/services/web',
+            {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}},
+            'ports',
+        )
         revert_custom_resource(shop)
         undo_after_rollout(shop)
         repair_piped_value(shop)

@@ -5,6 +5,7 @@ Usage: undelete.py --bin DIR --apiserver-dir DIR [--encrypt]
 The first directory contains Mainstay's binaries, and the second the two Kubernetes binaries. With --encrypt, the API server
 encrypts all resources. The script prints one line per check and exits with status 1 when a check fails.
 """
+
 import argparse
 import base64
 import json
@@ -20,36 +21,80 @@ from tests.harness.backups import BackupCluster, state
 WAIT_S = 300
 RBAC = '/apis/rbac.authorization.k8s.io/v1'
 # The API group of each resource whose objects must come back.
-RESOURCES = {**dict.fromkeys(('pods', 'services', 'endpoints', 'secrets', 'configmaps', 'serviceaccounts', 'persistentvolumeclaims'),
-                             '/api/v1'),
-             'deployments': '/apis/apps/v1', 'replicasets': '/apis/apps/v1', 'roles': RBAC, 'rolebindings': RBAC,
-             'endpointslices': '/apis/discovery.k8s.io/v1'}
+RESOURCES = {
+    **dict.fromkeys(
+        (
+            'pods',
+            'services',
+            'endpoints',
+            'secrets',
+            'configmaps',
+            'serviceaccounts',
+            'persistentvolumeclaims',
+        ),
+        '/api/v1',
+    ),
+    'deployments': '/apis/apps/v1',
+    'replicasets': '/apis/apps/v1',
+    'roles': RBAC,
+    'rolebindings': RBAC,
+    'endpointslices': '/apis/discovery.k8s.io/v1',
+}
 
 
 class ControlPlane:
     """One member that writes backups, an API server and a controller manager. Pods stay pending, because there is no node."""
 
     def __init__(self, cluster, kube_dir, encrypt):
-        self.cluster, self.kube_dir, self.work = cluster, pathlib.Path(kube_dir), cluster.work / 'kube'
-        self.member, = cluster.members
+        self.cluster, self.kube_dir, self.work = (
+            cluster,
+            pathlib.Path(kube_dir),
+            cluster.work / 'kube',
+        )
+        (self.member,) = cluster.members
         self.member.start()
         cluster.wait_for_backup(self.member)
         self.work.mkdir()
         flags = ['--etcd-compaction-interval=0']
         if encrypt:
             key = {'name': 'key', 'secret': base64.b64encode(os.urandom(32)).decode()}
-            flags.append('--encryption-provider-config=' + self.write('encryption', {
-                'apiVersion': 'apiserver.config.k8s.io/v1', 'kind': 'EncryptionConfiguration',
-                'resources': [{'resources': ['*.*'], 'providers': [{'aescbc': {'keys': [key]}}]}]}))
+            flags.append(
+                '--encryption-provider-config='
+                + self.write(
+                    'encryption',
+                    {
+                        'apiVersion': 'apiserver.config.k8s.io/v1',
+                        'kind': 'EncryptionConfiguration',
+                        'resources': [
+                            {'resources': ['*.*'], 'providers': [{'aescbc': {'keys': [key]}}]}
+                        ],
+                    },
+                )
+            )
         port = cluster.reserve_port()
-        self.api = cluster.close_later(ApiServer(kube_dir, self.work, f'http://{self.member.address}', port, *flags))
+        self.api = cluster.close_later(
+            ApiServer(kube_dir, self.work, f'http://{self.member.address}', port, *flags)
+        )
         self.request = self.api.request
-        self.kubeconfig = self.write('kubeconfig', {
-            'apiVersion': 'v1', 'kind': 'Config', 'current-context': 'test',
-            'clusters': [{'name': 'test', 'cluster': {'server': f'https://127.0.0.1:{port}',
-                                                      'certificate-authority': str(self.work / 'certs/apiserver.crt')}}],
-            'users': [{'name': 'test', 'user': {'token': self.api.token}}],
-            'contexts': [{'name': 'test', 'context': {'cluster': 'test', 'user': 'test'}}]})
+        self.kubeconfig = self.write(
+            'kubeconfig',
+            {
+                'apiVersion': 'v1',
+                'kind': 'Config',
+                'current-context': 'test',
+                'clusters': [
+                    {
+                        'name': 'test',
+                        'cluster': {
+                            'server': f'https://127.0.0.1:{port}',
+                            'certificate-authority': str(self.work / 'certs/apiserver.crt'),
+                        },
+                    }
+                ],
+                'users': [{'name': 'test', 'user': {'token': self.api.token}}],
+                'contexts': [{'name': 'test', 'context': {'cluster': 'test', 'user': 'test'}}],
+            },
+        )
         self.manager = cluster.close_later(Process(self.work / 'manager.log'))
         self.start_manager()
 
@@ -58,18 +103,33 @@ class ControlPlane:
         return str(self.work / name)
 
     def start_manager(self):
-        self.manager.spawn(self.kube_dir / 'kube-controller-manager', '--kubeconfig', self.kubeconfig, '--secure-port=0',
-                           '--kube-api-qps=200', '--flex-volume-plugin-dir', self.work / 'flex',
-                           '--service-account-private-key-file', self.work / 'accounts.key')
+        self.manager.spawn(
+            self.kube_dir / 'kube-controller-manager',
+            '--kubeconfig',
+            self.kubeconfig,
+            '--secure-port=0',
+            '--kube-api-qps=200',
+            '--flex-volume-plugin-dir',
+            self.work / 'flex',
+            '--service-account-private-key-file',
+            self.work / 'accounts.key',
+        )
 
     def create(self, resource, namespace, name, **fields):
-        self.request('POST', f'{RESOURCES[resource]}/namespaces/{namespace}/{resource}', {**fields, 'metadata': {'name': name}})
+        self.request(
+            'POST',
+            f'{RESOURCES[resource]}/namespaces/{namespace}/{resource}',
+            {**fields, 'metadata': {'name': name}},
+        )
 
     def objects(self, namespace):
         """Returns the UID of each object in the namespace that is not terminating."""
-        return {(resource, item['metadata']['name']): item['metadata']['uid'] for resource, group in RESOURCES.items()
-                for item in self.request('GET', f'{group}/namespaces/{namespace}/{resource}')['items']
-                if 'deletionTimestamp' not in item['metadata']}
+        return {
+            (resource, item['metadata']['name']): item['metadata']['uid']
+            for resource, group in RESOURCES.items()
+            for item in self.request('GET', f'{group}/namespaces/{namespace}/{resource}')['items']
+            if 'deletionTimestamp' not in item['metadata']
+        }
 
     def wait(self, condition):
         return wait_until(condition, self.manager.log_tail, timeout=WAIT_S, interval=0.3)
@@ -77,29 +137,60 @@ class ControlPlane:
     def wait_for_controllers(self, namespace):
         """Waits until the controllers have handled the current state of each Deployment and of the claim."""
         path = f'/apis/apps/v1/namespaces/{namespace}/deployments'
-        for item in self.request('GET', path)['items']:  # This changes the generation of the Deployment and its ReplicaSet.
-            self.api.call('PATCH', f'{path}/{item["metadata"]["name"]}', {'spec': {'minReadySeconds': int(time.time()) % 500 + 1}})
-        self.wait(lambda: all(
-            item['status'].get('observedGeneration') == item['metadata']['generation']
-            and item['status'].get('replicas') == item['spec']['replicas']
-            for resource in ('deployments', 'replicasets')
-            for item in self.request('GET', f'/apis/apps/v1/namespaces/{namespace}/{resource}')['items']))
-        self.wait(lambda: self.request('GET', f'/api/v1/persistentvolumes/{namespace}')['status']['phase'] == 'Bound')
+        for item in self.request('GET', path)[
+            'items'
+        ]:  # This changes the generation of the Deployment and its ReplicaSet.
+            self.api.call(
+                'PATCH',
+                f'{path}/{item["metadata"]["name"]}',
+                {'spec': {'minReadySeconds': int(time.time()) % 500 + 1}},
+            )
+        self.wait(
+            lambda: all(
+                item['status'].get('observedGeneration') == item['metadata']['generation']
+                and item['status'].get('replicas') == item['spec']['replicas']
+                for resource in ('deployments', 'replicasets')
+                for item in self.request('GET', f'/apis/apps/v1/namespaces/{namespace}/{resource}')[
+                    'items'
+                ]
+            )
+        )
+        self.wait(
+            lambda: (
+                self.request('GET', f'/api/v1/persistentvolumes/{namespace}')['status']['phase']
+                == 'Bound'
+            )
+        )
 
     def pod_writes(self, namespace, since):
         """Returns how many pods were created and how many were deleted after the revision `since`."""
         prefix, marker = f'/registry/pods/{namespace}', f'/registry/pods/{namespace}.end'
         self.member.put({marker: ''})
         self.member.call('kv/deleterange', {'key': encode(marker)})
-        watch = self.member.spawn_ctl('watch', '--prefix', prefix, '--rev', str(since + 1), '-w', 'json')
+        watch = self.member.spawn_ctl(
+            'watch', '--prefix', prefix, '--rev', str(since + 1), '-w', 'json'
+        )
         watch.expect_log(encode(marker), 2)
         watch.kill()
-        events = [event for line in watch.log().splitlines() for event in json.loads(line)['Events']
-                  if event['kv']['key'] != encode(marker)]
-        return sum(event['kv'].get('version') == 1 for event in events), sum('type' in event for event in events)
+        events = [
+            event
+            for line in watch.log().splitlines()
+            for event in json.loads(line)['Events']
+            if event['kv']['key'] != encode(marker)
+        ]
+        return sum(event['kv'].get('version') == 1 for event in events), sum(
+            'type' in event for event in events
+        )
 
     def ctl(self, *arguments):
-        return run('mainstayctl', '--endpoints', self.member.address, '--command-timeout=60s', *arguments, timeout=WAIT_S)
+        return run(
+            'mainstayctl',
+            '--endpoints',
+            self.member.address,
+            '--command-timeout=60s',
+            *arguments,
+            timeout=WAIT_S,
+        )
 
     def undelete(self, *arguments):
         return self.ctl('undelete', '--yes', '--from', self.cluster.url, *arguments)
@@ -108,18 +199,65 @@ class ControlPlane:
 def fill_namespace(plane, name, replicas):
     plane.request('POST', '/api/v1/namespaces', {'metadata': {'name': name}})
     storage = {'accessModes': ['ReadWriteOnce'], 'storageClassName': name}
-    plane.request('POST', '/api/v1/persistentvolumes', {'metadata': {'name': name}, 'spec': {
-        **storage, 'capacity': {'storage': '1Gi'}, 'hostPath': {'path': '/none'}, 'persistentVolumeReclaimPolicy': 'Retain'}})
-    plane.create('persistentvolumeclaims', name, 'data', spec={**storage, 'resources': {'requests': {'storage': '1Gi'}}})
+    plane.request(
+        'POST',
+        '/api/v1/persistentvolumes',
+        {
+            'metadata': {'name': name},
+            'spec': {
+                **storage,
+                'capacity': {'storage': '1Gi'},
+                'hostPath': {'path': '/none'},
+                'persistentVolumeReclaimPolicy': 'Retain',
+            },
+        },
+    )
+    plane.create(
+        'persistentvolumeclaims',
+        name,
+        'data',
+        spec={**storage, 'resources': {'requests': {'storage': '1Gi'}}},
+    )
     plane.create('secrets', name, 'password', stringData={'password': 'secret'})
     plane.create('configmaps', name, 'settings', **config_map('settings', 'value'))
-    plane.create('roles', name, 'reader', rules=[{'apiGroups': [''], 'resources': ['pods'], 'verbs': ['get']}])
-    plane.create('rolebindings', name, 'reader', roleRef={'kind': 'Role', 'name': 'reader'}, subjects=[{'kind': 'User', 'name': 'dev'}])
+    plane.create(
+        'roles',
+        name,
+        'reader',
+        rules=[{'apiGroups': [''], 'resources': ['pods'], 'verbs': ['get']}],
+    )
+    plane.create(
+        'rolebindings',
+        name,
+        'reader',
+        roleRef={'kind': 'Role', 'name': 'reader'},
+        subjects=[{'kind': 'User', 'name': 'dev'}],
+    )
     for app in ('web', 'db'):
-        plane.create('services', name, app, spec={'type': 'NodePort', 'selector': {'app': app}, 'ports': [{'port': 80}]})
-        plane.create('deployments', name, app, spec={'replicas': replicas, 'selector': {'matchLabels': {'app': app}}, 'template': {
-            'metadata': {'labels': {'app': app}}, 'spec': {'containers': [{'name': app, 'image': 'example.test/app'}]}}})
-    plane.request('POST', f'{RBAC}/clusterrolebindings', {'metadata': {'name': name}, 'roleRef': {'kind': 'ClusterRole', 'name': 'admin'}})
+        plane.create(
+            'services',
+            name,
+            app,
+            spec={'type': 'NodePort', 'selector': {'app': app}, 'ports': [{'port': 80}]},
+        )
+        plane.create(
+            'deployments',
+            name,
+            app,
+            spec={
+                'replicas': replicas,
+                'selector': {'matchLabels': {'app': app}},
+                'template': {
+                    'metadata': {'labels': {'app': app}},
+                    'spec': {'containers': [{'name': app, 'image': 'example.test/app'}]},
+                },
+            },
+        )
+    plane.request(
+        'POST',
+        f'{RBAC}/clusterrolebindings',
+        {'metadata': {'name': name}, 'roleRef': {'kind': 'ClusterRole', 'name': 'admin'}},
+    )
     plane.wait_for_controllers(name)
     plane.wait(lambda: {resource for resource, _ in plane.objects(name)} == set(RESOURCES))
 
@@ -136,27 +274,56 @@ def lose_and_undelete(plane, name, replicas, compact=False, recreate=False):
         before |= plane.wait(lambda: len(fresh := plane.objects(name)) == 2 and fresh)
         refused = plane.undelete('--namespace', name, '--wait=0s')
         advice = re.search(r'--at\s+(\d+)', refused.stderr)
-        check(f'{name}: refused without a revision', refused.returncode == 1 and advice is not None, refused)
+        check(
+            f'{name}: refused without a revision',
+            refused.returncode == 1 and advice is not None,
+            refused,
+        )
         moment = ('--at', advice[1])
         # This run saves its plan elsewhere, so that the next run must read the backups.
-        refused = plane.undelete('--namespace', name, *moment, '--wait=0s', '--scratch-dir', plane.cluster.work)
-        check(f'{name}: refused while the controller manager runs', refused.returncode == 1 and 'must be stopped' in refused.stdout
-              and len(plane.objects(name)) == 2, refused)
+        refused = plane.undelete(
+            '--namespace', name, *moment, '--wait=0s', '--scratch-dir', plane.cluster.work
+        )
+        check(
+            f'{name}: refused while the controller manager runs',
+            refused.returncode == 1
+            and 'must be stopped' in refused.stdout
+            and len(plane.objects(name)) == 2,
+            refused,
+        )
         plane.manager.kill()
     start = state(plane.member)[0]
     if compact:
         plane.member.call('kv/compaction', {'revision': start})
     done = plane.undelete('--namespace', name, *moment)
     source = 'the backups' if compact else "the store's history"
-    check(f'{name}: undeleted from {source}', done.returncode == 0 and f'from {source}' in done.stdout, done)
+    check(
+        f'{name}: undeleted from {source}',
+        done.returncode == 0 and f'from {source}' in done.stdout,
+        done,
+    )
     if recreate:
         plane.start_manager()
     plane.wait_for_controllers(name)
     after = plane.objects(name)
-    check(f'{name}: all {len(before)} objects are back with their UIDs, and no others', after == before, after.items() ^ before.items())
-    check(f'{name}: no pod was ever added or deleted', (writes := plane.pod_writes(name, start)) == (2 * replicas, 0), writes)
-    check(f'{name}: the namespace is active', plane.request('GET', path)['status']['phase'] == 'Active')
-    check(f'{name}: the binding stays deleted', plane.api.call('GET', f'{RBAC}/clusterrolebindings/{name}')[0] == 404)
+    check(
+        f'{name}: all {len(before)} objects are back with their UIDs, and no others',
+        after == before,
+        after.items() ^ before.items(),
+    )
+    check(
+        f'{name}: no pod was ever added or deleted',
+        (writes := plane.pod_writes(name, start)) == (2 * replicas, 0),
+        writes,
+    )
+    check(
+        f'{name}: the namespace is active',
+        plane.request('GET', path)['status']['phase'] == 'Active',
+    )
+    check(
+        f'{name}: the binding stays deleted',
+        plane.api.call('GET', f'{RBAC}/clusterrolebindings/{name}')[0] == 404,
+    )
 
 
 def main():

@@ -1,4 +1,5 @@
 """Formats benchmark results as Markdown tables."""
+
 import math
 
 
@@ -12,6 +13,9 @@ def number(value):
 def table(header, rows):
     """Returns a Markdown table of rows of strings. The columns are padded to line up in a terminal."""
     widths = [max(len(row[i]) for row in [header, *rows]) for i in range(len(header))]
-    lines = ['| ' + ' | '.join(cell.ljust(width) for cell, width in zip(row, widths)) + ' |' for row in [header, *rows]]
+    lines = [
+        '| ' + ' | '.join(cell.ljust(width) for cell, width in zip(row, widths)) + ' |'
+        for row in [header, *rows]
+    ]
     lines.insert(1, '|' + '|'.join('-' * (width + 2) for width in widths) + '|')
     return '\n'.join(lines)

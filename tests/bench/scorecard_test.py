@@ -3,6 +3,7 @@
 Runs the scorecard at a tiny scale, and checks its verdicts and its pages. Asserts nothing about speed. The parts that need
 root or a kube-apiserver run only in `tools/dev suite scorecard`.
 """
+
 import argparse
 import json
 import pathlib
@@ -24,16 +25,39 @@ class ScorecardTest(harness.TestCase):
 
     def measure(self, trials, servers, runs):
         with Bench(self.dir, self.server.parent) as bench:
-            return measure_part(trials, bench, dict.fromkeys(servers, self.server), argparse.Namespace(runs=runs, scale=0.002))
+            return measure_part(
+                trials,
+                bench,
+                dict.fromkeys(servers, self.server),
+                argparse.Namespace(runs=runs, scale=0.002),
+            )
 
     def command(self, parts):
-        done = harness.run(harness.ROOT / 'tools/dev', 'scorecard', f'{OURS}={self.server}', f'{ETCD}={self.server}', '--only', parts,
-                           '--runs=1', '--scale=0.002', '--binaries', self.server.parent, '--dir', self.dir, '--kube', self.dir,
-                           '--results', self.dir / 'results.json')
+        done = harness.run(
+            harness.ROOT / 'tools/dev',
+            'scorecard',
+            f'{OURS}={self.server}',
+            f'{ETCD}={self.server}',
+            '--only',
+            parts,
+            '--runs=1',
+            '--scale=0.002',
+            '--binaries',
+            self.server.parent,
+            '--dir',
+            self.dir,
+            '--kube',
+            self.dir,
+            '--results',
+            self.dir / 'results.json',
+        )
         return done, json.loads((self.dir / 'results.json').read_text())
 
     def test_trials_run(self):
-        trials = [PARTS[name][0] for name in ('kubernetes', 'throughput', 'lists', 'large', 'floods', 'failover')]
+        trials = [
+            PARTS[name][0]
+            for name in ('kubernetes', 'throughput', 'lists', 'large', 'floods', 'failover')
+        ]
         part = self.measure(trials, [OURS], runs=1)
         self.assertEqual(part['failures'], [])
         self.assertIn('A member joins', part['loads'])
@@ -46,21 +70,34 @@ class ScorecardTest(harness.TestCase):
     def test_other_parts_survive_a_failed_part(self):
         done, first = self.command('apiserver,idle')
         self.assertEqual(done.returncode, 1, done.stderr)
-        self.assertRegex(done.stdout, '(?s)An idle member.*FAILED apiserver, Mainstay: .* has no kube-apiserver')
+        self.assertRegex(
+            done.stdout, '(?s)An idle member.*FAILED apiserver, Mainstay: .* has no kube-apiserver'
+        )
         self.assertEqual(first['idle']['failures'], [])
         self.assertEqual(self.command('apiserver')[1]['idle'], first['idle'])
 
     def test_verdicts(self):
         for figure, ours, theirs, expected in [
-                ('ms', [4, 5, 6], [9, 10, 11], 'ahead, 0.50 ×'), ('Requests/s', [4, 5, 6], [9, 10, 11], '**behind**, 0.50 ×'),
-                ('ms', [4, 5, 9], [9, 10, 11], 'tie'), ('ms', [1, 1, 1], [2, 4, 100], 'ahead, 0.010–0.50 ×'),
-                ('failures', [0, 0, 0], [0, 0, 0], 'tie'), ('failures', [1, 1, 1], [0, 0, 0], '**behind**'),
-                ('MB', [1, 1, KILLED], [9, 9, 9], '**behind**'), ('ms', [1, 1], [9, 9, 9], 'unknown')]:
-            self.assertEqual(Row('load', figure, {OURS: ours, ETCD: theirs}, 3).comparison(), expected)
+            ('ms', [4, 5, 6], [9, 10, 11], 'ahead, 0.50 ×'),
+            ('Requests/s', [4, 5, 6], [9, 10, 11], '**behind**, 0.50 ×'),
+            ('ms', [4, 5, 9], [9, 10, 11], 'tie'),
+            ('ms', [1, 1, 1], [2, 4, 100], 'ahead, 0.010–0.50 ×'),
+            ('failures', [0, 0, 0], [0, 0, 0], 'tie'),
+            ('failures', [1, 1, 1], [0, 0, 0], '**behind**'),
+            ('MB', [1, 1, KILLED], [9, 9, 9], '**behind**'),
+            ('ms', [1, 1], [9, 9, 9], 'unknown'),
+        ]:
+            self.assertEqual(
+                Row('load', figure, {OURS: ours, ETCD: theirs}, 3).comparison(), expected
+            )
 
     def test_a_loss_reaches_the_pages(self):
         load, figure = pages.HEADLINES[0]
-        part = self.measure([lambda candidate: [(load, {figure: 30 if candidate.name == OURS else 20})]], [OURS, ETCD], runs=1)
+        part = self.measure(
+            [lambda candidate: [(load, {figure: 30 if candidate.name == OURS else 20})]],
+            [OURS, ETCD],
+            runs=1,
+        )
         readme, page, chart = pages.render({'kubernetes': part}).values()
         self.assertIn('**behind**, 1.50 ×', readme)
         self.assertIn(load, page.split('scorecard: losses')[1].split('<!-- end')[0])

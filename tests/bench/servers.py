@@ -1,8 +1,9 @@
 """Starts servers on fresh data directories and runs the load generator against them.
 
-    with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
-        result = server.load(work='put', seconds=5)
+with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
+    result = server.load(work='put', seconds=5)
 """
+
 import contextlib
 import http.client
 import json
@@ -26,8 +27,14 @@ QUOTA = 16 << 30
 
 def common_options(parser):
     """Adds the options that all benchmark scripts accept."""
-    parser.add_argument('--binaries', default=ROOT / 'build/release/bin', help='the directory that contains the load generators')
-    parser.add_argument('--dir', default=ROOT / 'build', help='a directory on the disk to measure (default: build)')
+    parser.add_argument(
+        '--binaries',
+        default=ROOT / 'build/release/bin',
+        help='the directory that contains the load generators',
+    )
+    parser.add_argument(
+        '--dir', default=ROOT / 'build', help='a directory on the disk to measure (default: build)'
+    )
 
 
 def say(text):
@@ -39,7 +46,9 @@ def cpu_seconds_of(pid):
 
     This is the nanosecond counter of /proc/PID/task/*/schedstat, and also includes the threads that have ended.
     """
-    return time.clock_gettime(~pid << 3 | 2)  # This is the clock that clock_getcpuclockid() returns on Linux.
+    return time.clock_gettime(
+        ~pid << 3 | 2
+    )  # This is the clock that clock_getcpuclockid() returns on Linux.
 
 
 def proc_number(pid, file, name):
@@ -54,7 +63,9 @@ def space_bytes_of(directory):
     total = 0
     for parent, _, names in os.walk(directory):
         for name in names:
-            with contextlib.suppress(FileNotFoundError):  # A running member may have deleted the file meanwhile.
+            with contextlib.suppress(
+                FileNotFoundError
+            ):  # A running member may have deleted the file meanwhile.
                 total += 512 * os.stat(os.path.join(parent, name)).st_blocks
     return total
 
@@ -83,9 +94,13 @@ class Bench:
     def certificates(self):
         """Returns a directory with a CA and the certificates "server", "peer" and "client". Creates them on first use."""
         if self._certificates is None:
-            harness.check_output('mainstayutl', 'cert', 'member', 'bench', '127.0.0.1', cwd=self.dir)
+            harness.check_output(
+                'mainstayutl', 'cert', 'member', 'bench', '127.0.0.1', cwd=self.dir
+            )
             harness.check_output('mainstayutl', 'cert', 'client', 'load', cwd=self.dir)
-            self._certificates = shutil.copytree(self.dir / 'certs/load', self.dir / 'certs/bench', dirs_exist_ok=True)
+            self._certificates = shutil.copytree(
+                self.dir / 'certs/load', self.dir / 'certs/bench', dirs_exist_ok=True
+            )
         return self._certificates
 
     def sync(self):
@@ -136,8 +151,15 @@ class Server:
             member.tls.load_cert_chain(pki / 'client.crt', pki / 'client.key')
             member.peer_url = member.peer_url.replace('http:', 'https:')
             for prefix, stem in ('--', 'server'), ('--peer-', 'peer'):
-                member.flags += [f'{prefix}cert-file', pki / f'{stem}.crt', f'{prefix}key-file', pki / f'{stem}.key',
-                                 f'{prefix}trusted-ca-file', pki / 'ca.crt', f'{prefix}client-cert-auth']
+                member.flags += [
+                    f'{prefix}cert-file',
+                    pki / f'{stem}.crt',
+                    f'{prefix}key-file',
+                    pki / f'{stem}.key',
+                    f'{prefix}trusted-ca-file',
+                    pki / 'ca.crt',
+                    f'{prefix}client-cert-auth',
+                ]
         self.members.append(member)
         return member
 
@@ -146,18 +168,28 @@ class Server:
         begin = time.monotonic()
         for member in self.members:
             member.launch()
-        self.wait_until(lambda: all('"true"' in self.get(member, '/health') for member in self.members))
+        self.wait_until(
+            lambda: all('"true"' in self.get(member, '/health') for member in self.members)
+        )
         self.seconds_to_health = time.monotonic() - begin
-        self.leader = self.wait_until(lambda: [m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')])[0]
+        self.leader = self.wait_until(
+            lambda: [
+                m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')
+            ]
+        )[0]
 
     def _leader_first(self):
         return sorted(self.members, key=lambda member: member is not self.leader)
 
     def wait_until(self, condition, interval=0.01):
         """Like wait_until(), but fails immediately if a member exits."""
+
         def poll():
-            assert all(member.is_running() for member in self.members), f'{self.binary} exited:\n{self.cluster.logs()}'
+            assert all(member.is_running() for member in self.members), (
+                f'{self.binary} exited:\n{self.cluster.logs()}'
+            )
             return condition()
+
         return wait_until(poll, self.cluster.logs, timeout=120, interval=interval)
 
     @staticmethod
@@ -166,8 +198,12 @@ class Server:
         try:
             return http_get(member.port, path, member.tls, timeout=5)[1]
         except (OSError, http.client.HTTPException) as error:
-            if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:  # Waiting would not help.
-                raise AssertionError(f'TLS with {member.name} failed: {error}\n{member.log_tail()}') from error
+            if (
+                isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL
+            ):  # Waiting would not help.
+                raise AssertionError(
+                    f'TLS with {member.name} failed: {error}\n{member.log_tail()}'
+                ) from error
             return ''
 
     @property
@@ -195,7 +231,12 @@ class Server:
         for member in reversed(self._leader_first()):
             member.process.terminate()
             # WNOWAIT leaves the process a zombie, whose counters can still be read.
-            wait_until(lambda: os.waitid(os.P_PID, member.process.pid, os.WEXITED | os.WNOWAIT | os.WNOHANG), member.log_tail)
+            wait_until(
+                lambda: os.waitid(
+                    os.P_PID, member.process.pid, os.WEXITED | os.WNOWAIT | os.WNOHANG
+                ),
+                member.log_tail,
+            )
         return self.written_bytes()
 
     def cpu_seconds(self):
@@ -208,7 +249,9 @@ class Server:
 
     def anonymous_bytes(self):
         """Returns the resident memory that is not backed by a file, as the mean of the members."""
-        return 1024 * statistics.mean(proc_number(member.process.pid, 'status', 'RssAnon:') for member in self.members)
+        return 1024 * statistics.mean(
+            proc_number(member.process.pid, 'status', 'RssAnon:') for member in self.members
+        )
 
     def space_bytes(self):
         """Returns the disk space of a data directory without its WAL, and that of the WAL, as the means of the members."""
@@ -233,9 +276,16 @@ class Server:
         """Starts the program `name` with the dict `flags`, and returns its Popen. `options` are passed to Popen()."""
         if self.leader.tls:
             directory = self.bench.certificates()
-            flags.update(ca=directory / 'ca.crt', cert=directory / 'client.crt', key=directory / 'client.key')
-        command = [harness.binary(name), *(f"--{flag.replace('_', '-')}={value}" for flag, value in flags.items())]
-        self._generators.append(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options))
+            flags.update(
+                ca=directory / 'ca.crt', cert=directory / 'client.crt', key=directory / 'client.key'
+            )
+        command = [
+            harness.binary(name),
+            *(f'--{flag.replace("_", "-")}={value}' for flag, value in flags.items()),
+        ]
+        self._generators.append(
+            subprocess.Popen(command, stdout=subprocess.PIPE, text=True, **options)
+        )
         return self._generators[-1]
 
     def start_load(self, **options):

@@ -1,4 +1,5 @@
 """Runs the fuzzers, replays their corpus, or updates it. See docs/internals/testing.md."""
+
 import argparse
 import base64
 import concurrent.futures
@@ -75,13 +76,24 @@ class Fuzzer:
     def run(self, *arguments):
         """Runs libFuzzer and returns its output. Raises Failure if an input fails."""
         log = self.work / 'log'
-        status = self.processes.run([self.program, '-timeout=120', '-rss_limit_mb=2560', '-print_final_stats=1',
-                                     f'-artifact_prefix={self.work}/', *arguments], log)
+        status = self.processes.run(
+            [
+                self.program,
+                '-timeout=120',
+                '-rss_limit_mb=2560',
+                '-print_final_stats=1',
+                f'-artifact_prefix={self.work}/',
+                *arguments,
+            ],
+            log,
+        )
         output = log.read_text(errors='replace')
         if status != 0:
             report = [line[:240] for line in output.splitlines() if not PROGRESS_LINE.match(line)]
             end = '\n'.join(report[:30] + report[30:][-10:])
-            raise Failure(f'{end}\nThe whole output is in {log}. To repeat the failure, run: {self.program} INPUT')
+            raise Failure(
+                f'{end}\nThe whole output is in {log}. To repeat the failure, run: {self.program} INPUT'
+            )
         return output
 
     def count_edges(self, *directories):
@@ -108,7 +120,9 @@ class Fuzzer:
                 raise Failure(f'{self.corpus} has no inputs. {advice}')
             edges = self.count_edges(scratch, *self.seeds)
         if edges < EDGES_SHARE_MIN * recorded:
-            raise Failure(f'The corpus reaches only {edges} edges, but it once reached {recorded}. {advice}')
+            raise Failure(
+                f'The corpus reaches only {edges} edges, but it once reached {recorded}. {advice}'
+            )
         return f'{inputs} inputs, {edges} edges'
 
     def fuzz(self, seconds):
@@ -129,13 +143,21 @@ class Fuzzer:
         with tempfile.TemporaryDirectory(dir=self.work) as scratch:
             control, empty = pathlib.Path(scratch, 'control'), pathlib.Path(scratch, 'merged')
             empty.mkdir()
-            self.run('-set_cover_merge=1', '-use_counters=0', f'-merge_control_file={control}', empty, self.found)
+            self.run(
+                '-set_cover_merge=1',
+                '-use_counters=0',
+                f'-merge_control_file={control}',
+                empty,
+                self.found,
+            )
             lines = control.read_text().splitlines()
         # The control file has two counts, the paths of the inputs, and a line "FT INPUT EDGE..." for each input.
-        paths = lines[2:2 + int(lines[0])]
-        rows = [line.split() for line in lines[2 + len(paths):] if line.startswith('FT ')]
+        paths = lines[2 : 2 + int(lines[0])]
+        rows = [line.split() for line in lines[2 + len(paths) :] if line.startswith('FT ')]
         if len(rows) != len(paths):
-            raise Failure(f'An input in {self.found} fails. Run `tools/dev fuzz {self.name}` to see which.')
+            raise Failure(
+                f'An input in {self.found} fails. Run `tools/dev fuzz {self.name}` to see which.'
+            )
         return {pathlib.Path(paths[int(row[1])]).read_bytes(): set(row[2:]) for row in rows}
 
     def update(self):
@@ -161,7 +183,11 @@ def choose_inputs(edges_of, inputs_max):
         chosen.append(best)
         room -= len(best) + 1
         reached = left[best]
-        left = {line: rest for line, edges in left.items() if len(line) < room and (rest := edges - reached)}
+        left = {
+            line: rest
+            for line, edges in left.items()
+            if len(line) < room and (rest := edges - reached)
+        }
     return chosen
 
 
@@ -169,13 +195,25 @@ def parse_arguments():
     """Returns the command line's arguments. The list of fuzzers comes from CMakeLists.txt."""
     names = re.findall(r'(?m)^mainstay_fuzzer\((\w+)', (SOURCES / 'CMakeLists.txt').read_text())
     parser = argparse.ArgumentParser(prog='tools/dev fuzz', description=__doc__)
-    parser.add_argument('--bin', type=pathlib.Path, help='use the fuzzers in this directory instead of building them')
-    parser.add_argument('--seconds', type=int, default=20, help='how long each fuzzer runs (default: 20)')
-    parser.add_argument('--jobs', type=int, default=os.cpu_count(), help='how many fuzzers run at once')
+    parser.add_argument(
+        '--bin',
+        type=pathlib.Path,
+        help='use the fuzzers in this directory instead of building them',
+    )
+    parser.add_argument(
+        '--seconds', type=int, default=20, help='how long each fuzzer runs (default: 20)'
+    )
+    parser.add_argument(
+        '--jobs', type=int, default=os.cpu_count(), help='how many fuzzers run at once'
+    )
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument('--replay', action='store_true', help='only run the committed inputs once')
-    mode.add_argument('--update', action='store_true', help='rewrite the committed corpus after the run')
-    parser.add_argument('names', nargs='*', metavar='FUZZER', help=f'one of {", ".join(names)} (default: all)')
+    mode.add_argument(
+        '--update', action='store_true', help='rewrite the committed corpus after the run'
+    )
+    parser.add_argument(
+        'names', nargs='*', metavar='FUZZER', help=f'one of {", ".join(names)} (default: all)'
+    )
     arguments = parser.parse_args()
     if unknown := set(arguments.names) - set(names):
         parser.error(f'there is no fuzzer {", ".join(sorted(unknown))}')
@@ -202,7 +240,9 @@ def main():
     """Runs the selected fuzzers, and returns the exit status."""
     arguments = parse_arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    binaries = arguments.bin or prepare('building the fuzzers', lambda: build_preset('asan', *arguments.names))
+    binaries = arguments.bin or prepare(
+        'building the fuzzers', lambda: build_preset('asan', *arguments.names)
+    )
     processes = Processes()
     fuzzers = [Fuzzer(name, binaries.resolve(), processes) for name in arguments.names]
     with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:

@@ -1,4 +1,5 @@
 """Starts a real kube-apiserver, and has a small client for it."""
+
 import contextlib
 import http.client
 import json
@@ -12,7 +13,7 @@ import urllib.parse
 
 from .process import ROOT, wait_until
 
-RUN_APISERVER = ROOT / "tests/harness/shell/run-apiserver.sh"
+RUN_APISERVER = ROOT / 'tests/harness/shell/run-apiserver.sh'
 
 
 class Api:
@@ -20,31 +21,39 @@ class Api:
 
     def __init__(self, work, port, timeout=120):
         self.port, self.timeout = port, timeout
-        self.token = open(os.path.join(work, "tokens.csv")).read().split(",")[0]
-        self.context = ssl.create_default_context(cafile=os.path.join(work, "certs/apiserver.crt"))
+        self.token = open(os.path.join(work, 'tokens.csv')).read().split(',')[0]
+        self.context = ssl.create_default_context(cafile=os.path.join(work, 'certs/apiserver.crt'))
         self.local = threading.local()
 
     def connect(self):
-        return http.client.HTTPSConnection("127.0.0.1", self.port, context=self.context, timeout=self.timeout)
+        return http.client.HTTPSConnection(
+            '127.0.0.1', self.port, context=self.context, timeout=self.timeout
+        )
 
     def call(self, method, path, body=None, query=None, content=None):
         """Returns the HTTP status and the response. By default, the body of a PATCH is a merge patch."""
-        content = content or ("application/merge-patch+json" if method == "PATCH" else "application/json")
+        content = content or (
+            'application/merge-patch+json' if method == 'PATCH' else 'application/json'
+        )
         if query:
-            path += "?" + urllib.parse.urlencode(query)
-        headers = {"Authorization": "Bearer " + self.token, "Content-Type": content, "Accept": "application/json"}
+            path += '?' + urllib.parse.urlencode(query)
+        headers = {
+            'Authorization': 'Bearer ' + self.token,
+            'Content-Type': content,
+            'Accept': 'application/json',
+        }
         data = json.dumps(body) if body is not None else None
         for attempt in (0, 1):
-            if getattr(self.local, "connection", None) is None:
+            if getattr(self.local, 'connection', None) is None:
                 self.local.connection = self.connect()
             try:
                 self.local.connection.request(method, path, data, headers)
                 reply = self.local.connection.getresponse()
                 text = reply.read()
-                return reply.status, json.loads(text) if text[:1] == b"{" else text.decode()
+                return reply.status, json.loads(text) if text[:1] == b'{' else text.decode()
             except (http.client.HTTPException, OSError):
                 self.local.connection = None
-                if attempt or method != "GET":
+                if attempt or method != 'GET':
                     raise
 
     def request(self, method, path, body=None, query=None):
@@ -56,11 +65,14 @@ class Api:
     def watch(self, path, query):
         """Yields events until the server ends the watch."""
         connection = self.connect()
-        connection.request("GET", path + "?" + urllib.parse.urlencode(dict(query, watch="1")),
-                           headers={"Authorization": "Bearer " + self.token, "Accept": "application/json"})
+        connection.request(
+            'GET',
+            path + '?' + urllib.parse.urlencode(dict(query, watch='1')),
+            headers={'Authorization': 'Bearer ' + self.token, 'Accept': 'application/json'},
+        )
         reply = connection.getresponse()
         if reply.status != 200:
-            yield {"type": "ERROR", "object": json.loads(reply.read())}
+            yield {'type': 'ERROR', 'object': json.loads(reply.read())}
             return
         while True:
             line = reply.readline()
@@ -77,12 +89,23 @@ class ApiServer(Api):
 
     def __init__(self, kube_dir, work, etcd_urls, port, *flags, tls=()):
         self.port = port
-        self._script = subprocess.Popen([RUN_APISERVER, kube_dir, work, etcd_urls, str(port), "--permit-address-sharing", *flags],
-                                        env=os.environ | dict(zip(("ETCD_CA", "ETCD_CERT", "ETCD_KEY"), tls)),
-                                        stdout=subprocess.DEVNULL, process_group=0)
+        self._script = subprocess.Popen(
+            [
+                RUN_APISERVER,
+                kube_dir,
+                work,
+                etcd_urls,
+                str(port),
+                '--permit-address-sharing',
+                *flags,
+            ],
+            env=os.environ | dict(zip(('ETCD_CA', 'ETCD_CERT', 'ETCD_KEY'), tls)),
+            stdout=subprocess.DEVNULL,
+            process_group=0,
+        )
         with contextlib.ExitStack() as on_failure:
             on_failure.callback(self.close)
-            assert self._script.wait() == 0, "kube-apiserver did not become ready"
+            assert self._script.wait() == 0, 'kube-apiserver did not become ready'
             super().__init__(work, port)
             on_failure.pop_all()
 
@@ -90,18 +113,23 @@ class ApiServer(Api):
         """Kills the server, because its graceful shutdown can hang on the store. Returns when its port is free."""
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self._script.pid, signal.SIGKILL)
-        wait_until(self._is_port_free, lambda: f"port {self.port} is still in use")
+        wait_until(self._is_port_free, lambda: f'port {self.port} is still in use')
 
     def _is_port_free(self):
         with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port)) != 0
+            return probe.connect_ex(('127.0.0.1', self.port)) != 0
 
 
-def check(what, holds, detail=""):
+def check(what, holds, detail=''):
     """Prints `what` if it holds, and raises AssertionError with `detail` otherwise."""
-    assert holds, f"{what}: {detail}"
-    print("ok ", what, flush=True)
+    assert holds, f'{what}: {detail}'
+    print('ok ', what, flush=True)
 
 
 def config_map(name, value):
-    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"value": value}}
+    return {
+        'apiVersion': 'v1',
+        'kind': 'ConfigMap',
+        'metadata': {'name': name},
+        'data': {'value': value},
+    }

@@ -1,4 +1,5 @@
 """A cluster that writes backups, and helpers that read and restore them with mainstayutl."""
+
 import contextlib
 import ctypes
 import datetime
@@ -36,16 +37,31 @@ class BackupCluster(Cluster):
 
     def __init__(self, size, encrypted=False):
         super().__init__(size)
-        self.target, self.scratch, self.key_file = self.work / 'target', self.work / 'scratch', self.work / 'key'
+        self.target, self.scratch, self.key_file = (
+            self.work / 'target',
+            self.work / 'scratch',
+            self.work / 'key',
+        )
         self.target.mkdir()
         self.scratch.mkdir()
         self.key_file.write_text('5e' * 32 + '\n')
-        self.configure(f'file://{self.target}', access=('--backup-key-file', self.key_file) if encrypted else ())
+        self.configure(
+            f'file://{self.target}',
+            access=('--backup-key-file', self.key_file) if encrypted else (),
+        )
 
     def configure(self, url, *flags, access=()):
         """Sets the backup target and flags. `access` holds the flags that both the members and mainstayutl need."""
         self.url, self.access = url, access
-        self.flags = ['--backup-to', url, '--backup-log-every=100ms', '--backup-keep-log=1d', '--unsafe-no-fsync', *access, *flags]
+        self.flags = [
+            '--backup-to',
+            url,
+            '--backup-log-every=100ms',
+            '--backup-keep-log=1d',
+            '--unsafe-no-fsync',
+            *access,
+            *flags,
+        ]
 
     def running(self):
         return [m for m in self.members if m.is_running() and m.binary.name == 'mainstay']
@@ -53,8 +69,14 @@ class BackupCluster(Cluster):
     def wait_until_archived(self, member):
         """Waits until the member's current state can be restored from the target, and returns that state."""
         present = state(member)
-        wait_until(lambda: any(metric(m, 'log_revision') >= present[0] and metric(m, 'revision') for m in self.running()),
-                   self.logs, interval=0.05)
+        wait_until(
+            lambda: any(
+                metric(m, 'log_revision') >= present[0] and metric(m, 'revision')
+                for m in self.running()
+            ),
+            self.logs,
+            interval=0.05,
+        )
         return present
 
     def save(self, member, pairs):
@@ -65,15 +87,27 @@ class BackupCluster(Cluster):
     def wait_for_backup(self, member):
         """Waits until a full backup contains the member's current state, and returns that state."""
         present = state(member)
-        wait_until(lambda: any(metric(m, 'revision') >= present[0] for m in self.running()), self.logs, interval=0.05)
+        wait_until(
+            lambda: any(metric(m, 'revision') >= present[0] for m in self.running()),
+            self.logs,
+            interval=0.05,
+        )
         return present
 
     def command(self, *arguments):
-        return ['env', f'TMPDIR={self.scratch}', binary('mainstayutl'), *map(str, arguments), *self.access]
+        return [
+            'env',
+            f'TMPDIR={self.scratch}',
+            binary('mainstayutl'),
+            *map(str, arguments),
+            *self.access,
+        ]
 
     def attempt(self, *arguments):
         """Runs mainstayutl, which may fail, and checks that it leaves no scratch files. Returns the CompletedProcess."""
-        done = subprocess.run(self.command(*arguments), capture_output=True, text=True, timeout=TIMEOUT_S)
+        done = subprocess.run(
+            self.command(*arguments), capture_output=True, text=True, timeout=TIMEOUT_S
+        )
         assert not list(self.scratch.iterdir()), 'scratch files were left'
         return done
 
@@ -90,11 +124,15 @@ class BackupCluster(Cluster):
 
     def lineages(self):
         """Returns the IDs of the lineages that have backups. The most recently written lineage is last."""
-        return list(dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url)))
+        return list(
+            dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url))
+        )
 
     def restore_error(self, *flags):
         """Runs a restore that must fail without creating a directory, and returns its error output."""
-        done = self.attempt('restore', '--from', self.url, '--data-dir', self.work / 'refused', *flags)
+        done = self.attempt(
+            'restore', '--from', self.url, '--data-dir', self.work / 'refused', *flags
+        )
         assert done.returncode == 1 and not (self.work / 'refused').exists(), done
         return done.stderr
 
@@ -106,7 +144,9 @@ class BackupCluster(Cluster):
         """
         with Cluster(1, '--unsafe-no-fsync') as other:
             member = other.members[0]
-            self.utl('restore', '--from', self.url, *member.identity_flags(), '--bump-revision=0', *flags)
+            self.utl(
+                'restore', '--from', self.url, *member.identity_flags(), '--bump-revision=0', *flags
+            )
             member.start()
             yield member
 
@@ -117,7 +157,9 @@ class BackupCluster(Cluster):
 
 def decompressed(path):
     source, out = path.read_bytes(), ctypes.create_string_buffer(1 << 20)
-    size = ctypes.CDLL('libzstd.so.1').ZSTD_decompress(out, ctypes.c_size_t(len(out)), source, ctypes.c_size_t(len(source)))
+    size = ctypes.CDLL('libzstd.so.1').ZSTD_decompress(
+        out, ctypes.c_size_t(len(out)), source, ctypes.c_size_t(len(source))
+    )
     assert size > 0, path
     return out.raw[:size]
 
@@ -129,5 +171,8 @@ def enable_auth(member):
 
 
 def everything_on(target):
-    return b''.join(decompressed(path) if path.suffix in ('.log', '.zst') else path.read_bytes()
-                    for pattern in ('*/duty.json', '*/log/*', '*/snapshots/*') for path in target.glob(pattern))
+    return b''.join(
+        decompressed(path) if path.suffix in ('.log', '.zst') else path.read_bytes()
+        for pattern in ('*/duty.json', '*/log/*', '*/snapshots/*')
+        for path in target.glob(pattern)
+    )

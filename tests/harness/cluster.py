@@ -1,4 +1,5 @@
 """Clusters of real members on the loopback interface. A member can run Mainstay or etcd."""
+
 import base64
 import contextlib
 import http.client
@@ -28,7 +29,9 @@ ALL_KEYS = {'key': encode('\0'), 'range_end': encode('\0')}
 
 def _connection(port, tls=None, timeout=TIMEOUT_S, **options):
     if tls:
-        return http.client.HTTPSConnection('127.0.0.1', port, timeout=timeout, context=tls, **options)
+        return http.client.HTTPSConnection(
+            '127.0.0.1', port, timeout=timeout, context=tls, **options
+        )
     return http.client.HTTPConnection('127.0.0.1', port, timeout=timeout, **options)
 
 
@@ -69,20 +72,73 @@ def tls_context(ca_file, cert_file=None, key_file=None):
 def self_signed_certificate(directory, name, subject=None, days=30, dns_names=(), age_days=0):
     """Creates a certificate for 127.0.0.1 and `dns_names`. Returns the path of one PEM file with the certificate and its key."""
     path = directory / f'{name}.pem'
-    path.write_bytes(subprocess.run(
-        ['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', '-',
-         '-days', str(days), '-subj', subject or f'/CN={name}',
-         '-addext', ',DNS:'.join(['subjectAltName=IP:127.0.0.1', *dns_names])],
-        check=True, capture_output=True).stdout)
+    path.write_bytes(
+        subprocess.run(
+            [
+                'openssl',
+                'req',
+                '-x509',
+                '-newkey',
+                'ec',
+                '-pkeyopt',
+                'ec_paramgen_curve:P-256',
+                '-nodes',
+                '-keyout',
+                '-',
+                '-days',
+                str(days),
+                '-subj',
+                subject or f'/CN={name}',
+                '-addext',
+                ',DNS:'.join(['subjectAltName=IP:127.0.0.1', *dns_names]),
+            ],
+            check=True,
+            capture_output=True,
+        ).stdout
+    )
     if age_days:  # Before OpenSSL 3.4, only `openssl ca` can backdate a certificate.
         (directory / 'index').write_text('')
-        (directory / 'ca.cnf').write_text('[own]\ndatabase=index\nserial=serial\npolicy=any\n[any]\ncommonName=supplied\n'
-                                          '[ext]\nbasicConstraints=CA:true\nsubjectAltName=' + ',DNS:'.join(['IP:127.0.0.1', *dns_names]))
+        (directory / 'ca.cnf').write_text(
+            '[own]\ndatabase=index\nserial=serial\npolicy=any\n[any]\ncommonName=supplied\n'
+            '[ext]\nbasicConstraints=CA:true\nsubjectAltName='
+            + ',DNS:'.join(['IP:127.0.0.1', *dns_names])
+        )
         start = time.strftime('%y%m%d%H%M%SZ', time.gmtime(time.time() - age_days * 86400))
-        path.write_bytes(path.read_bytes().partition(b'-----BEGIN CERT')[0] + subprocess.run(
-            ['openssl', 'ca', '-batch', '-notext', '-config', 'ca.cnf', '-name', 'own', '-extensions', 'ext', '-md', 'sha256',
-             '-rand_serial', '-outdir', '.', '-ss_cert', path, '-cert', path, '-keyfile', path, '-startdate', start, '-days', str(days)],
-            cwd=directory, check=True, capture_output=True).stdout)
+        path.write_bytes(
+            path.read_bytes().partition(b'-----BEGIN CERT')[0]
+            + subprocess.run(
+                [
+                    'openssl',
+                    'ca',
+                    '-batch',
+                    '-notext',
+                    '-config',
+                    'ca.cnf',
+                    '-name',
+                    'own',
+                    '-extensions',
+                    'ext',
+                    '-md',
+                    'sha256',
+                    '-rand_serial',
+                    '-outdir',
+                    '.',
+                    '-ss_cert',
+                    path,
+                    '-cert',
+                    path,
+                    '-keyfile',
+                    path,
+                    '-startdate',
+                    start,
+                    '-days',
+                    str(days),
+                ],
+                cwd=directory,
+                check=True,
+                capture_output=True,
+            ).stdout
+        )
     return path
 
 
@@ -111,15 +167,35 @@ class Member(Process):
 
     def identity_flags(self):
         """Returns the flags that identify the member. The restore commands of mainstayutl accept them too."""
-        return ['--name', self.name, '--data-dir', self.dir, '--initial-advertise-peer-urls', self.peer_url,
-                '--initial-cluster', ','.join(f'{m.name}={m.peer_url}' for m in self.cluster.members)]
+        return [
+            '--name',
+            self.name,
+            '--data-dir',
+            self.dir,
+            '--initial-advertise-peer-urls',
+            self.peer_url,
+            '--initial-cluster',
+            ','.join(f'{m.name}={m.peer_url}' for m in self.cluster.members),
+        ]
 
     def launch(self, *flags):
         """Starts the process without waiting. `flags` come last, so they override all other flags."""
         url = f'{"https" if self.tls else "http"}://{self.address}'
-        self.spawn(*UNPRIVILEGED, self.binary, *self.identity_flags(), '--listen-peer-urls', self.peer_url,
-                   '--listen-client-urls', url, '--advertise-client-urls', url, *self.flags, *self.cluster.flags, *flags,
-                   env=os.environ | self.environment)
+        self.spawn(
+            *UNPRIVILEGED,
+            self.binary,
+            *self.identity_flags(),
+            '--listen-peer-urls',
+            self.peer_url,
+            '--listen-client-urls',
+            url,
+            '--advertise-client-urls',
+            url,
+            *self.flags,
+            *self.cluster.flags,
+            *flags,
+            env=os.environ | self.environment,
+        )
 
     def wait_ready(self):
         """Waits until the member serves clients. Returns False if it exits instead."""
@@ -137,7 +213,9 @@ class Member(Process):
     def wait_for_fatal_error(self):
         """Expects the member to exit with status 1, and returns the error of its last fatal log line."""
         assert not self.wait_ready() and self.process.returncode == 1, self.log()
-        return json.loads([line for line in self.log().splitlines() if '"fatal"' in line][-1])['error']
+        return json.loads([line for line in self.log().splitlines() if '"fatal"' in line][-1])[
+            'error'
+        ]
 
     def startup_error(self, *flags):
         """Launches the member, expects startup to fail, and returns the error."""
@@ -155,8 +233,15 @@ class Member(Process):
 
     def try_ctl(self, *arguments, **options):
         """Runs mainstayctl against the member, and returns the CompletedProcess."""
-        return run('mainstayctl', '--endpoints', self.address, f'--command-timeout={TIMEOUT_S}s',
-                   f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
+        return run(
+            'mainstayctl',
+            '--endpoints',
+            self.address,
+            f'--command-timeout={TIMEOUT_S}s',
+            f'--dial-timeout={TIMEOUT_S}s',
+            *arguments,
+            **options,
+        )
 
     def ctl(self, *arguments, **options):
         """Runs mainstayctl against the member, expects success, and returns its standard output."""
@@ -172,18 +257,29 @@ class Member(Process):
 
     def spawn_ctl(self, *arguments, **options):
         """Starts mainstayctl against the member in the background and returns its Process."""
-        return self.cluster.spawn('mainstayctl', '--endpoints', self.address, f'--dial-timeout={TIMEOUT_S}s', *arguments, **options)
+        return self.cluster.spawn(
+            'mainstayctl',
+            '--endpoints',
+            self.address,
+            f'--dial-timeout={TIMEOUT_S}s',
+            *arguments,
+            **options,
+        )
 
     # Methods that send HTTP requests. For the JSON gateway, `path` is relative to /v3/, as in
     # 'kv/put'.
 
     def connect(self, source='127.0.0.1'):
         """Returns an HTTP connection from the address `source`. It is closed with the cluster."""
-        return self.cluster.close_later(_connection(self.port, self.tls, source_address=(source, 0)))
+        return self.cluster.close_later(
+            _connection(self.port, self.tls, source_address=(source, 0))
+        )
 
     def send_raw(self, data):
         """Sends bytes on a new connection. Returns its socket and a file that reads from it, which close with the cluster."""
-        connection = self.cluster.close_later(socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S))
+        connection = self.cluster.close_later(
+            socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S)
+        )
         connection.sendall(data)
         return connection, self.cluster.close_later(connection.makefile('rb'))
 
@@ -193,10 +289,17 @@ class Member(Process):
 
     def post(self, path, request, timeout=TIMEOUT_S):
         """Sends a gateway request once. Returns the HTTP status and the body."""
-        return _exchange(_connection(self.port, self.tls, timeout), 'POST', '/v3/' + path, json.dumps(request), self.headers)
+        return _exchange(
+            _connection(self.port, self.tls, timeout),
+            'POST',
+            '/v3/' + path,
+            json.dumps(request),
+            self.headers,
+        )
 
     def call(self, path, request):
         """Sends a gateway request, expects success, and returns the response. Retries while the member is unavailable."""
+
         def attempt():
             status, body = self.post(path, request)
             response = json.loads(body)
@@ -204,6 +307,7 @@ class Member(Process):
             # wait_until() retries until the result is true. Wrap the response in a list, because
             # etcd 3.4 can send an empty JSON object, which Python treats as false.
             return status == 200 and [response]
+
         return wait_until(attempt, self.log)[0]
 
     def begin_call(self, path, request):
@@ -222,7 +326,10 @@ class Member(Process):
         return sum(map(float, values))
 
     def lineage_id(self):
-        return wait_until(lambda: re.search(r'mainstay_history_info\{history_id="(\w+)"', self.metrics()), self.log)[1]
+        return wait_until(
+            lambda: re.search(r'mainstay_history_info\{history_id="(\w+)"', self.metrics()),
+            self.log,
+        )[1]
 
     def version(self):
         return json.loads(self.get('/version')[1])
@@ -240,7 +347,10 @@ class Member(Process):
     def contents(self):
         """Returns all keys and values as a dict. The read is linearizable."""
         kvs = self.call('kv/range', ALL_KEYS).get('kvs', [])
-        return {base64.b64decode(kv['key']).decode(): base64.b64decode(kv.get('value', '')).decode() for kv in kvs}
+        return {
+            base64.b64decode(kv['key']).decode(): base64.b64decode(kv.get('value', '')).decode()
+            for kv in kvs
+        }
 
     def enable_auth(self, password='secret'):
         """Creates the root user and enables authentication."""
@@ -251,7 +361,11 @@ class Member(Process):
     def log_in(self, password='secret'):
         """Authenticates as root and returns the token. Later gateway requests carry the token."""
         self.headers = {}
-        self.headers = {'Authorization': self.call('auth/authenticate', {'name': 'root', 'password': password})['token']}
+        self.headers = {
+            'Authorization': self.call('auth/authenticate', {'name': 'root', 'password': password})[
+                'token'
+            ]
+        }
         return self.headers['Authorization']
 
 
@@ -283,7 +397,10 @@ class Cluster:
         self.flags = flags
         self._cleanups = contextlib.ExitStack()
         self._spawned = 0
-        self.work = pathlib.Path(work or self._cleanups.enter_context(tempfile.TemporaryDirectory(prefix='mainstay-test-')))
+        self.work = pathlib.Path(
+            work
+            or self._cleanups.enter_context(tempfile.TemporaryDirectory(prefix='mainstay-test-'))
+        )
         self.members = [Member(self, f'm{i + 1}') for i in range(size)]
 
     def __enter__(self):

@@ -1,4 +1,5 @@
 """Installs programs that Debian lacks from conda-forge, below build/conda."""
+
 import shutil
 
 from .prepare import cannot_run, prepare, run_or_exit
@@ -16,15 +17,41 @@ def install(name, packages, programs):
     prefix = PREFIXES / name
     if not all((prefix / 'bin' / program).exists() for program in programs):
         if not shutil.which('micromamba'):
-            cannot_run(f'{name} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin')
-        prepare(f'installing {name}', lambda: run_or_exit(
-            'micromamba', 'create', '--yes', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge', *packages))
+            cannot_run(
+                f'{name} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin'
+            )
+        prepare(
+            f'installing {name}',
+            lambda: run_or_exit(
+                'micromamba',
+                'create',
+                '--yes',
+                '--prefix',
+                prefix,
+                '--override-channels',
+                '--channel',
+                'conda-forge',
+                *packages,
+            ),
+        )
         if missing := [program for program in programs if not (prefix / 'bin' / program).exists()]:
-            cannot_run(f'the packages {" ".join(packages)} lack {", ".join(missing)}; copy that to {prefix}/bin')
+            cannot_run(
+                f'the packages {" ".join(packages)} lack {", ".join(missing)}; copy that to {prefix}/bin'
+            )
     return prefix / 'bin'
 
 
 def kubernetes(version=KUBERNETES):
     """Returns a directory with kubeadm, kubectl, the kubelet and the control plane's programs."""
-    return install(f'kubernetes/{version}', [f'kubernetes-server={version}', f'kubernetes-client={version}'],
-                   ['kubeadm', 'kubectl', 'kubelet', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler'])
+    return install(
+        f'kubernetes/{version}',
+        [f'kubernetes-server={version}', f'kubernetes-client={version}'],
+        [
+            'kubeadm',
+            'kubectl',
+            'kubelet',
+            'kube-apiserver',
+            'kube-controller-manager',
+            'kube-scheduler',
+        ],
+    )

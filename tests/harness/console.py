@@ -1,4 +1,5 @@
 """Runs `mainstayctl console`, and drives a headless Chromium through the Chrome DevTools Protocol."""
+
 import itertools
 import json
 import os
@@ -14,9 +15,11 @@ class Console:
     """A running `mainstayctl console` whose endpoint is `member`. It is killed when the cluster is closed."""
 
     def __init__(self, member, *flags):
-        self.process = member.spawn_ctl('console', f'--command-timeout={TIMEOUT_S}s', *flags, stdin=subprocess.PIPE)
+        self.process = member.spawn_ctl(
+            'console', f'--command-timeout={TIMEOUT_S}s', *flags, stdin=subprocess.PIPE
+        )
         assert self.process.wait_for_log('Press Enter'), self.process.log()
-        self.link, = self._links()  # The newest link.
+        (self.link,) = self._links()  # The newest link.
         self.port = int(re.search(r':(\d+)/', self.link)[1])
 
     def _links(self):
@@ -45,10 +48,26 @@ class Browser:
         # root or in most containers, and the browser opens only our own page.
         with open(self._log_path, 'wb') as log:
             self._process = subprocess.Popen(
-                ['sh', '-c', 'exec chromium "$@" 3<&0 4>&1 </dev/null >&2', 'sh', '--headless', '--remote-debugging-pipe',
-                 '--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', '--disable-background-networking',
-                 '--no-proxy-server', f'--user-data-dir={directory}/profile'],
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0, process_group=0)
+                [
+                    'sh',
+                    '-c',
+                    'exec chromium "$@" 3<&0 4>&1 </dev/null >&2',
+                    'sh',
+                    '--headless',
+                    '--remote-debugging-pipe',
+                    '--no-sandbox',
+                    '--disable-gpu',
+                    '--disable-dev-shm-usage',
+                    '--disable-background-networking',
+                    '--no-proxy-server',
+                    f'--user-data-dir={directory}/profile',
+                ],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                bufsize=0,
+                process_group=0,
+            )
 
     def close(self):
         with self._process:
@@ -65,7 +84,9 @@ class Browser:
 
     def command(self, method, session=None, **parameters):
         """Sends a command of the protocol, to the tab with this session ID or to the browser. Returns the result."""
-        request = {'id': next(self._ids), 'method': method, 'params': parameters} | ({'sessionId': session} if session else {})
+        request = {'id': next(self._ids), 'method': method, 'params': parameters} | (
+            {'sessionId': session} if session else {}
+        )
         self._process.stdin.write(json.dumps(request).encode() + b'\0')
         while (message := self._read_message()).get('id') != request['id']:
             self.events.append(message)
@@ -78,11 +99,21 @@ class Tab:
 
     def __init__(self, browser, url, width=1280, height=900):
         self._browser = browser
-        self._target = browser.command('Target.createTarget', url='about:blank', newWindow=True)['targetId']
-        self._session = browser.command('Target.attachToTarget', targetId=self._target, flatten=True)['sessionId']
+        self._target = browser.command('Target.createTarget', url='about:blank', newWindow=True)[
+            'targetId'
+        ]
+        self._session = browser.command(
+            'Target.attachToTarget', targetId=self._target, flatten=True
+        )['sessionId']
         for domain in ('Log', 'Network', 'Runtime'):
             self.command(f'{domain}.enable')
-        self.command('Emulation.setDeviceMetricsOverride', width=width, height=height, deviceScaleFactor=1, mobile=False)
+        self.command(
+            'Emulation.setDeviceMetricsOverride',
+            width=width,
+            height=height,
+            deviceScaleFactor=1,
+            mobile=False,
+        )
         self.command('Page.navigate', url=url)
 
     def close(self):
@@ -94,27 +125,39 @@ class Tab:
     def events(self, method):
         """Returns the parameters of this tab's events of one kind, such as 'Log.entryAdded'."""
         self.evaluate('0')  # Events are received only during a command.
-        return [event['params'] for event in self._browser.events
-                if event.get('sessionId') == self._session and event['method'] == method]
+        return [
+            event['params']
+            for event in self._browser.events
+            if event.get('sessionId') == self._session and event['method'] == method
+        ]
 
     def evaluate(self, expression):
         """Evaluates a JavaScript expression, and returns its value. Waits for the value of a promise."""
-        result = self.command('Runtime.evaluate', expression=expression, returnByValue=True, awaitPromise=True)
+        result = self.command(
+            'Runtime.evaluate', expression=expression, returnByValue=True, awaitPromise=True
+        )
         assert 'exceptionDetails' not in result, result
         return result['result'].get('value')
 
     def text(self, selector='body'):
         """Returns the visible text of the elements that match a CSS selector."""
-        return self.evaluate(f'''[...document.querySelectorAll({json.dumps(selector)})]
-                                 .filter(e => e.checkVisibility()).map(e => e.innerText).join("\\n")''')
+        return self.evaluate(f"""[...document.querySelectorAll({json.dumps(selector)})]
+                                 .filter(e => e.checkVisibility()).map(e => e.innerText).join("\\n")""")
 
     def wait_for_text(self, pattern, selector='body'):
         """Waits until text(selector) contains the regular expression `pattern`, and returns the match."""
-        return wait_until(lambda: re.search(pattern, self.text(selector), re.S), lambda: f'{pattern} in {self.text()}', interval=0.05)
+        return wait_until(
+            lambda: re.search(pattern, self.text(selector), re.S),
+            lambda: f'{pattern} in {self.text()}',
+            interval=0.05,
+        )
 
     def click(self, selector, text=''):
         """Waits for a visible element that matches `selector` and contains `text`, and clicks it."""
-        wait_until(lambda: self.evaluate(f'''[...document.querySelectorAll({json.dumps(selector)})]
+        wait_until(
+            lambda: self.evaluate(f"""[...document.querySelectorAll({json.dumps(selector)})]
             .find(e => e.checkVisibility() && e.textContent.includes({json.dumps(text)}))?.dispatchEvent(
-                new MouseEvent("click", {{bubbles: true, cancelable: true}})) !== undefined'''),
-                   lambda: f'{selector} with {text!r} in {self.text()}', interval=0.05)
+                new MouseEvent("click", {{bubbles: true, cancelable: true}})) !== undefined"""),
+            lambda: f'{selector} with {text!r} in {self.text()}',
+            interval=0.05,
+        )

@@ -1,4 +1,5 @@
 """Extracts commands from the documentation, so that tests can run exactly what a page shows."""
+
 import re
 import textwrap
 
@@ -9,13 +10,17 @@ _SHELL_BLOCK = r'^ *```(?:sh|bash)\n(.*?)^ *```'
 
 def shell_commands(markdown):
     """Returns the content of all `sh` and `bash` code blocks as one script."""
-    return ''.join(map(textwrap.dedent, re.findall(_SHELL_BLOCK, markdown, re.MULTILINE | re.DOTALL)))
+    return ''.join(
+        map(textwrap.dedent, re.findall(_SHELL_BLOCK, markdown, re.MULTILINE | re.DOTALL))
+    )
 
 
 def marked_commands(directory, name):
     """Returns the shell block that follows the comment `<!-- run: name -->` in a page of docs/`directory`."""
     pages = ''.join(path.read_text() for path in (ROOT / 'docs' / directory).glob('*.md'))
-    block, = re.findall(rf'<!-- run: {name} -->\s*?\n' + _SHELL_BLOCK, pages, re.MULTILINE | re.DOTALL)
+    (block,) = re.findall(
+        rf'<!-- run: {name} -->\s*?\n' + _SHELL_BLOCK, pages, re.MULTILINE | re.DOTALL
+    )
     return textwrap.dedent(block)
 
 
@@ -30,5 +35,12 @@ def section_blocks(page, heading, language='sh'):
     """Returns the code blocks in `language` that the section `heading` of docs/`page` contains, in their order."""
     sections = re.split(r'^## ', (ROOT / 'docs' / page).read_text(), flags=re.MULTILINE)
     matching = [text for text in sections if text.partition('\n')[0].removeprefix('# ') == heading]
-    assert len(matching) == 1, f'docs/{page} has {len(matching)} sections with the heading "{heading}"'
-    return list(map(textwrap.dedent, re.findall(rf'^ *```{language}\n(.*?)^ *```', matching[0], re.MULTILINE | re.DOTALL)))
+    assert len(matching) == 1, (
+        f'docs/{page} has {len(matching)} sections with the heading "{heading}"'
+    )
+    return list(
+        map(
+            textwrap.dedent,
+            re.findall(rf'^ *```{language}\n(.*?)^ *```', matching[0], re.MULTILINE | re.DOTALL),
+        )
+    )

@@ -1,12 +1,16 @@
 """Controls the failpoints of a member that was built with them. See docs/internals/testing.md."""
+
 import re
 
 from .cluster import http_request
 
 PANIC_STATUS = 2  # The exit status after the action `panic`.
 # Matches a line of the server log that reports damage, a repair or a divergence. Sending a snapshot is none of these.
-DAMAGE = re.compile(r'^.*"msg":"(?!sending a snapshot)[^"]*'
-                    r'(damaged|faulty|unusable|incomplete|checksum|mismatch|differ|RocksDB|invariant).*$', re.M)
+DAMAGE = re.compile(
+    r'^.*"msg":"(?!sending a snapshot)[^"]*'
+    r'(damaged|faulty|unusable|incomplete|checksum|mismatch|differ|RocksDB|invariant).*$',
+    re.M,
+)
 
 
 class Failpoints:
@@ -44,4 +48,7 @@ class Failpoints:
 
     def panicked_at(self, name):
         """Returns whether the member has exited because of a panic at this failpoint."""
-        return self.member.process.poll() == PANIC_STATUS and f'failpoint panic: {name}\n' in self.member.log()
+        return (
+            self.member.process.poll() == PANIC_STATUS
+            and f'failpoint panic: {name}\n' in self.member.log()
+        )

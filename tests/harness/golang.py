@@ -1,4 +1,5 @@
 """Builds Go programs and tests from pinned modules: etcd, its tools, and other projects' test suites."""
+
 import functools
 import json
 import os
@@ -33,7 +34,9 @@ def _version(text):
 def _required_version(module):
     """Returns the Go version, as (major, minor), of the module that contains the directory `module`."""
     directory = pathlib.Path(module).resolve()
-    go_mod = next(path / 'go.mod' for path in (directory, *directory.parents) if (path / 'go.mod').exists())
+    go_mod = next(
+        path / 'go.mod' for path in (directory, *directory.parents) if (path / 'go.mod').exists()
+    )
     return _version(re.search(r'^go .*', go_mod.read_text(), re.MULTILINE)[0])
 
 
@@ -53,10 +56,17 @@ def find_go(module=MODULE):
         # that module and verify its checksum.
         architecture = run_or_exit(installed, 'env', 'GOHOSTARCH', **outside_module).strip()
         download = f'golang.org/toolchain@v0.0.1-{toolchain.name}.linux-{architecture}'
-        done = subprocess.run([installed, 'mod', 'download', '-json', download], capture_output=True, text=True, **outside_module)
+        done = subprocess.run(
+            [installed, 'mod', 'download', '-json', download],
+            capture_output=True,
+            text=True,
+            **outside_module,
+        )
         if done.returncode != 0:
             print(done.stdout, done.stderr)
-            cannot_run(f'{installed} is too old, and it could not download {toolchain.name}. {advice}')
+            cannot_run(
+                f'{installed} is too old, and it could not download {toolchain.name}. {advice}'
+            )
         _unpack_toolchain(json.loads(done.stdout)['Dir'], toolchain)
     return toolchain / 'bin/go'
 
@@ -75,7 +85,9 @@ def _unpack_toolchain(module_dir, destination):
 
 def go(module, *arguments):
     """Runs the go command in the directory `module` and returns its output. Exits if the command fails."""
-    return run_or_exit(find_go(module), *arguments, cwd=module, env=os.environ | GO_ENV | {'GOROOT': ''})
+    return run_or_exit(
+        find_go(module), *arguments, cwd=module, env=os.environ | GO_ENV | {'GOROOT': ''}
+    )
 
 
 def build(module, package, output, *flags):

@@ -1,4 +1,5 @@
 """Builds and reads raw HTTP/2 frames, for tests that need a gRPC client that misbehaves or stops reading."""
+
 import ctypes
 
 PREFACE = b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
@@ -7,24 +8,37 @@ END_STREAM, END_HEADERS = 1, 4  # Frame flags.
 
 
 def frame(kind, flags, stream, payload=b''):
-    return len(payload).to_bytes(3, 'big') + bytes([kind, flags]) + stream.to_bytes(4, 'big') + payload
+    return (
+        len(payload).to_bytes(3, 'big') + bytes([kind, flags]) + stream.to_bytes(4, 'big') + payload
+    )
 
 
-HANDSHAKE = PREFACE + frame(SETTINGS, 0, 0)  # The first bytes of a client that keeps the default settings.
+HANDSHAKE = PREFACE + frame(
+    SETTINGS, 0, 0
+)  # The first bytes of a client that keeps the default settings.
 
 
 def read_frame(file):
     """Reads one frame. Returns its type, flags, stream ID and payload."""
     head = file.read(9)
     assert len(head) == 9, 'the server closed the connection'
-    return head[3], head[4], int.from_bytes(head[5:], 'big'), file.read(int.from_bytes(head[:3], 'big'))
+    return (
+        head[3],
+        head[4],
+        int.from_bytes(head[5:], 'big'),
+        file.read(int.from_bytes(head[:3], 'big')),
+    )
 
 
 class HeaderDecoder:
     """Decodes the HEADERS frames of one connection with libnghttp2. Call close() afterwards."""
 
     class _Field(ctypes.Structure):
-        _fields_ = [('name', ctypes.c_char_p), ('value', ctypes.c_char_p), ('sizes_and_flags', ctypes.c_size_t * 3)]
+        _fields_ = [
+            ('name', ctypes.c_char_p),
+            ('value', ctypes.c_char_p),
+            ('sizes_and_flags', ctypes.c_size_t * 3),
+        ]
 
     def __init__(self):
         self._library, self._state = ctypes.CDLL('libnghttp2.so.14'), ctypes.c_void_p()
@@ -39,7 +53,13 @@ class HeaderDecoder:
         fields, field, flags = {}, self._Field(), ctypes.c_int()
         while not flags.value & final:
             used = self._library.nghttp2_hd_inflate_hd2(
-                self._state, ctypes.byref(field), ctypes.byref(flags), block, ctypes.c_size_t(len(block)), 1)
+                self._state,
+                ctypes.byref(field),
+                ctypes.byref(flags),
+                block,
+                ctypes.c_size_t(len(block)),
+                1,
+            )
             assert used >= 0, 'malformed header block'
             block = block[used:]
             if flags.value & emitted:
@@ -50,27 +70,44 @@ class HeaderDecoder:
 
 def _hpack_string(text):
     size = len(text)
-    return bytes([size] if size < 127 else [127, (size - 127) & 127 | 128, (size - 127) >> 7]) + text.encode()
+    return (
+        bytes([size] if size < 127 else [127, (size - 127) & 127 | 128, (size - 127) >> 7])
+        + text.encode()
+    )
 
 
 def _headers(stream, flags, fields):
-    block = b''.join(b'\0' + _hpack_string(name) + _hpack_string(value) for name, value in fields.items())
+    block = b''.join(
+        b'\0' + _hpack_string(name) + _hpack_string(value) for name, value in fields.items()
+    )
     return frame(HEADERS, END_HEADERS | flags, stream, block)
 
 
 def grpc_headers(stream, path, **metadata):
     """Returns the HEADERS frame that begins a call of a method such as '/etcdserverpb.KV/Put'."""
-    fields = {':method': 'POST', ':scheme': 'http', ':path': path, ':authority': 'localhost',
-              'content-type': 'application/grpc', 'te': 'trailers', **metadata}
+    fields = {
+        ':method': 'POST',
+        ':scheme': 'http',
+        ':path': path,
+        ':authority': 'localhost',
+        'content-type': 'application/grpc',
+        'te': 'trailers',
+        **metadata,
+    }
     return _headers(stream, 0, fields)
 
 
 def grpc_call(stream, path, request, **metadata):
     """Returns the frames of a complete call. `request` is a serialized message that fits into one frame."""
-    return grpc_headers(stream, path, **metadata) + frame(DATA, END_STREAM, stream, len(request).to_bytes(5, 'big') + request)
+    return grpc_headers(stream, path, **metadata) + frame(
+        DATA, END_STREAM, stream, len(request).to_bytes(5, 'big') + request
+    )
 
 
 def grpc_response(stream, code):
     """Returns the frames with which a server ends a call with the status `code`, after one empty message."""
-    return (_headers(stream, 0, {':status': '200', 'content-type': 'application/grpc'}) + frame(DATA, 0, stream, bytes(5)) +
-            _headers(stream, END_STREAM, {'grpc-status': str(code)}))
+    return (
+        _headers(stream, 0, {':status': '200', 'content-type': 'application/grpc'})
+        + frame(DATA, 0, stream, bytes(5))
+        + _headers(stream, END_STREAM, {'grpc-status': str(code)})
+    )

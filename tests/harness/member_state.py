@@ -2,6 +2,7 @@
 
 The migration tests check that this state is identical before and after a member switches between etcd and Mainstay.
 """
+
 import hashlib
 import json
 import os
@@ -27,9 +28,14 @@ def write_history(member, *flags):
     only in the WAL.
     """
     member.start('--snapshot-count=10', '--bcrypt-cost=4', '--strict-reconfig-check=false', *flags)
-    wait_until(lambda: member.version().get('storage') != 'unknown' and cluster_version(member) != 'not', member.log)
+    wait_until(
+        lambda: member.version().get('storage') != 'unknown' and cluster_version(member) != 'not',
+        member.log,
+    )
     learner = {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
-    member.call('cluster/member/remove', {'ID': member.call('cluster/member/add', learner)['member']['ID']})
+    member.call(
+        'cluster/member/remove', {'ID': member.call('cluster/member/add', learner)['member']['ID']}
+    )
     for turn in range(3):
         member.put({f'key{i}': f'value{turn}' for i in range(4)})
     member.call('kv/compaction', {'revision': 7, 'physical': True})
@@ -39,13 +45,17 @@ def write_history(member, *flags):
     member.call('auth/user/add', {'name': 'root', 'password': 'secret'})
     member.call('auth/user/grant', {'user': 'root', 'role': 'root'})
     member.call('lease/grant', {'ID': LEASE, 'TTL': 100000})
-    learner = member.call('cluster/member/add', {**learner, 'peerURLs': ['http://127.0.0.1:2']})['member']['ID']
+    learner = member.call('cluster/member/add', {**learner, 'peerURLs': ['http://127.0.0.1:2']})[
+        'member'
+    ]['ID']
     member.call('auth/enable', {})
     member.restart(LAZY_DATABASE, *flags)
     member.log_in()
     member.call('kv/put', {'key': encode('leased'), 'value': encode('x'), 'lease': LEASE})
     member.put({'key0': 'only in the log', 'large': 'v' * 5000})
-    member.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': learner})
+    member.call(
+        'maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': learner}
+    )
 
 
 def unpack_etcd_member(cluster, version):
@@ -66,22 +76,36 @@ def hashes(member, last):
     The compacted revision is skipped because its hash depends on whether this process ran the compaction.
     """
     compacted = int(member.call('maintenance/hashkv', {})['compact_revision'])
-    return [[at, member.call('maintenance/hashkv', {'revision': at})['hash']] for at in range(max(compacted, 0) + 1, last + 1)]
+    return [
+        [at, member.call('maintenance/hashkv', {'revision': at})['hash']]
+        for at in range(max(compacted, 0) + 1, last + 1)
+    ]
 
 
 def membership(member):
     response = member.call('cluster/member/list', {})
-    return [response['header']['cluster_id'], response['header']['member_id'],
-            sorted([m['ID'], m.get('name'), m['peerURLs'], m.get('isLearner')] for m in response['members'])]
+    return [
+        response['header']['cluster_id'],
+        response['header']['member_id'],
+        sorted(
+            [m['ID'], m.get('name'), m['peerURLs'], m.get('isLearner')] for m in response['members']
+        ),
+    ]
 
 
 def describe(member):
     """Returns a comparable summary of a member whose data was written by write_history()."""
     member.log_in()
     lease = member.call('lease/timetolive', {'ID': LEASE, 'keys': True})
-    return {'contents': member.contents(), 'hashes': hashes(member, revision(member)), 'members': membership(member),
-            'lease': [lease['grantedTTL'], lease['keys']], 'alarms': member.call('maintenance/alarm', {}).get('alarms'),
-            'auth': member.call('auth/status', {})['authRevision'], 'role': member.call('auth/role/get', {'role': 'reader'})['perm']}
+    return {
+        'contents': member.contents(),
+        'hashes': hashes(member, revision(member)),
+        'members': membership(member),
+        'lease': [lease['grantedTTL'], lease['keys']],
+        'alarms': member.call('maintenance/alarm', {}).get('alarms'),
+        'auth': member.call('auth/status', {})['authRevision'],
+        'role': member.call('auth/role/get', {'role': 'reader'})['perm'],
+    }
 
 
 def disarm(member):
@@ -91,8 +115,11 @@ def disarm(member):
 
 def files(directory):
     """Maps each path below the directory to the SHA-256 of its content, or to False for a subdirectory."""
-    return {os.path.relpath(path, directory): path.is_file() and hashlib.sha256(path.read_bytes()).hexdigest()
-            for path in directory.rglob('*')}
+    return {
+        os.path.relpath(path, directory): path.is_file()
+        and hashlib.sha256(path.read_bytes()).hexdigest()
+        for path in directory.rglob('*')
+    }
 
 
 def crc32c_update(register, data):

@@ -1,4 +1,5 @@
 """Installs and builds what a test tier needs. Each function exits with an explanation if it fails."""
+
 import shlex
 import subprocess
 import sys

@@ -1,4 +1,5 @@
 """Finds the binaries under test, runs commands, and controls background processes."""
+
 import json
 import os
 import pathlib
@@ -9,7 +10,9 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[2]  # The root of the repository.
 TIMEOUT_S = 60  # The default limit of every wait. It is generous because test machines are often overloaded.
 # A command prefix that makes root obey file permissions, so that tests can provoke "Permission denied" as any user.
-UNPRIVILEGED = ['setpriv', '--bounding-set=-dac_override,-dac_read_search'] if os.geteuid() == 0 else []
+UNPRIVILEGED = (
+    ['setpriv', '--bounding-set=-dac_override,-dac_read_search'] if os.geteuid() == 0 else []
+)
 
 _bin_dir = ROOT / 'build/release/bin'
 
@@ -112,7 +115,9 @@ class Process:
 
     def log_entries(self, message):
         """Returns the parsed JSON log lines whose "msg" field is `message`. Ignores a partly written last line."""
-        return [json.loads(line) for line in self.log().split('\n')[:-1] if f'"msg":"{message}"' in line]
+        return [
+            json.loads(line) for line in self.log().split('\n')[:-1] if f'"msg":"{message}"' in line
+        ]
 
     def wait_for_entry(self, message, matches=lambda entry: True):
         """Waits for a JSON log line with this message for which `matches` is true, and returns it."""

@@ -1,4 +1,5 @@
 """Encodes and decodes protobuf messages without their schema."""
+
 import collections
 
 
@@ -21,13 +22,18 @@ def decode(message):
     def take(size):
         nonlocal at
         at += size
-        return message[at - size:at]
+        return message[at - size : at]
 
     def read_varint():
-        byte, = take(1)
+        (byte,) = take(1)
         return byte if byte < 128 else byte - 128 + (read_varint() << 7)
 
-    readers = {0: read_varint, 1: lambda: int.from_bytes(take(8), 'little'), 2: lambda: take(read_varint()), 5: lambda: take(4)}
+    readers = {
+        0: read_varint,
+        1: lambda: int.from_bytes(take(8), 'little'),
+        2: lambda: take(read_varint()),
+        5: lambda: take(4),
+    }
     while at < len(message):
         tag = read_varint()
         fields[tag >> 3].append(readers[tag & 7]())

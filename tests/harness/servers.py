@@ -1,4 +1,5 @@
 """Parts of the servers with which tests imitate other systems."""
+
 import ssl
 import threading
 

@@ -1,4 +1,5 @@
 """Runs the steps of a test tier. Each step is a command with a log and a time limit, and it leaves no process behind."""
+
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -20,18 +21,22 @@ from .process import ROOT
 CLEAN_UP_S = 180  # How long a step may take to remove its namespaces and mounts after SIGTERM.
 
 # These lines mean that a test was skipped, or that a filter selected no test.
-SKIPPED = re.compile(r'''
+SKIPPED = re.compile(
+    r"""
     ^\s*---\ SKIP: | no\ tests\ to\ run              # Go
   | ^\[\ \ SKIPPED\ \] | ^\[=+\]\ 0\ tests           # GoogleTest
   | \(.*\bskipped=\d | ^Ran\ 0\ tests                # Python's unittest
   | ^skipped:                                        # the shell harness and the scripts
   | \b[1-9]\d*\ skipped                              # h2spec
-''', re.VERBOSE | re.MULTILINE)
+""",
+    re.VERBOSE | re.MULTILINE,
+)
 
 
 @dataclasses.dataclass
 class Step:
     """A command whose exit status and output decide whether the step passes. `env` is added to the environment."""
+
     command: list
     directory: pathlib.Path = ROOT / 'tests/conformance'
     env: dict = dataclasses.field(default_factory=dict)
@@ -81,12 +86,27 @@ def run_step(step, log_path, limit_s, interrupted=None):
     interrupted = interrupted or threading.Event()
     work = tempfile.mkdtemp(prefix='step-')
     os.chmod(work, 0o711)  # Some tests run a program as another user.
-    env = {name: str(value) for name, value in (step.env | {'TMPDIR': work, 'PYTHONDONTWRITEBYTECODE': 1}).items()}
+    env = {
+        name: str(value)
+        for name, value in (step.env | {'TMPDIR': work, 'PYTHONDONTWRITEBYTECODE': 1}).items()
+    }
     command, deadline = list(map(str, step.command)), time.monotonic() + limit_s
     with open(log_path, 'w') as log:
-        print('$', shlex.join([*(f'{name}={value}' for name, value in step.env.items()), *command]), file=log, flush=True)
-        process = subprocess.Popen(command, cwd=step.directory, env=os.environ | env, start_new_session=True,
-                                   stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        print(
+            '$',
+            shlex.join([*(f'{name}={value}' for name, value in step.env.items()), *command]),
+            file=log,
+            flush=True,
+        )
+        process = subprocess.Popen(
+            command,
+            cwd=step.directory,
+            env=os.environ | env,
+            start_new_session=True,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+        )
     try:
         while process.poll() is None and time.monotonic() < deadline and not interrupted.wait(0.2):
             pass
@@ -98,7 +118,9 @@ def run_step(step, log_path, limit_s, interrupted=None):
     elif status != 0:
         failure = f'exit status {status}'
     else:
-        failure = 'a test was skipped' if SKIPPED.search(log_path.read_text(errors='replace')) else None
+        failure = (
+            'a test was skipped' if SKIPPED.search(log_path.read_text(errors='replace')) else None
+        )
     if failure is None or interrupted.is_set():
         shutil.rmtree(work)
     with contextlib.suppress(OSError):
@@ -118,6 +140,7 @@ def run_steps(steps, logs, limit_s, parallel):
         began = time.monotonic()
         failure = run_step(steps[name], logs / f'{name}.log', limit_s, interrupted)
         return name, failure, time.monotonic() - began
+
     failed, pool = [], concurrent.futures.ThreadPoolExecutor(parallel)
     try:
         for future in concurrent.futures.as_completed([pool.submit(run, name) for name in steps]):

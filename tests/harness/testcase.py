@@ -1,4 +1,5 @@
 """Base classes and the entry point for unittest scripts."""
+
 import os
 import sys
 import unittest
@@ -9,6 +10,7 @@ from .process import check_output, set_bin_dir
 
 class TestCase(unittest.TestCase):
     """Creates clusters that are closed when the test ends."""
+
     cluster_flags = ()  # Flags for every member that the test class creates.
 
     def cluster(self, size, *flags):
@@ -17,13 +19,13 @@ class TestCase(unittest.TestCase):
 
     def member(self, *flags):
         """Starts a new single-member cluster and returns the member. The flags apply to this first startup only."""
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         member.start(*flags)
         return member
 
     def member_from_snapshot(self, source, *flags):
         """Restores a snapshot file or a data directory into a new single-member cluster, and returns the running member."""
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         check_output('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
         member.start()
         return member
@@ -31,6 +33,7 @@ class TestCase(unittest.TestCase):
 
 class FastTestCase(TestCase):
     """For tests that need neither fsync nor expensive password hashes."""
+
     cluster_flags = ('--unsafe-no-fsync', '--bcrypt-cost=4')
 
 
@@ -39,7 +42,11 @@ def ignore_cloud_settings():
     for name in list(os.environ):
         if name.startswith('AWS_') or name.lower() in ('http_proxy', 'https_proxy', 'no_proxy'):
             del os.environ[name]
-    os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull, AWS_EC2_METADATA_DISABLED='true')
+    os.environ.update(
+        AWS_CONFIG_FILE=os.devnull,
+        AWS_SHARED_CREDENTIALS_FILE=os.devnull,
+        AWS_EC2_METADATA_DISABLED='true',
+    )
 
 
 def main():

@@ -1,10 +1,11 @@
 """Creates a Kubernetes cluster of two nodes in two zones, with DNS, volumes and Helm."""
+
 import re
 import shutil
 
 import yaml
-from tests.harness import ROOT, conda
 
+from tests.harness import ROOT, conda
 from tests.kubeadm import images
 from tests.kubeadm.nodes import SCRIPT, eventually, start_nodes
 
@@ -31,30 +32,59 @@ def helm(version):
 
 
 def _configuration(node):
-    settings = {document['kind']: document for document in yaml.safe_load_all(SCRIPT.with_name('settings.yaml').read_text())}
+    settings = {
+        document['kind']: document
+        for document in yaml.safe_load_all(SCRIPT.with_name('settings.yaml').read_text())
+    }
     del settings['JoinConfiguration']
     settings['InitConfiguration']['localAPIEndpoint'] = {'bindPort': 443}
     settings['KubeletConfiguration']['clusterDNS'] = [node.address]
-    settings['ClusterConfiguration'] |= {'kubernetesVersion': f'v{conda.KUBERNETES}', 'imageRepository': images.REPOSITORY}
-    return yaml.safe_dump_all({'apiVersion': 'kubeadm.k8s.io/v1beta4'} | document for document in settings.values())
+    settings['ClusterConfiguration'] |= {
+        'kubernetesVersion': f'v{conda.KUBERNETES}',
+        'imageRepository': images.REPOSITORY,
+    }
+    return yaml.safe_dump_all(
+        {'apiVersion': 'kubeadm.k8s.io/v1beta4'} | document for document in settings.values()
+    )
 
 
 def _volumes(work):
     """Yields enough volumes for all stages, and the claim "backups". Every node can mount every volume."""
-    anywhere = {'required': {'nodeSelectorTerms': [{'matchExpressions': [{'key': 'kubernetes.io/os', 'operator': 'Exists'}]}]}}
+    anywhere = {
+        'required': {
+            'nodeSelectorTerms': [
+                {'matchExpressions': [{'key': 'kubernetes.io/os', 'operator': 'Exists'}]}
+            ]
+        }
+    }
     for name in ['backups', *(f'volume-{n}' for n in range(24))]:
         (work / 'shared' / name / 'lost+found').mkdir(parents=True)
-        yield {'apiVersion': 'v1', 'kind': 'PersistentVolume', 'metadata': {'name': name},
-               'spec': {'capacity': {'storage': '8Gi'}, 'local': {'path': f'/mnt/backups/{name}'}, 'nodeAffinity': anywhere,
-                        'accessModes': ['ReadWriteMany' if name == 'backups' else 'ReadWriteOnce']}}
-    yield {'apiVersion': 'v1', 'kind': 'PersistentVolumeClaim', 'metadata': {'name': 'backups'},
-           'spec': {'accessModes': ['ReadWriteMany'], 'resources': {'requests': {'storage': '8Gi'}}}}
+        yield {
+            'apiVersion': 'v1',
+            'kind': 'PersistentVolume',
+            'metadata': {'name': name},
+            'spec': {
+                'capacity': {'storage': '8Gi'},
+                'local': {'path': f'/mnt/backups/{name}'},
+                'nodeAffinity': anywhere,
+                'accessModes': ['ReadWriteMany' if name == 'backups' else 'ReadWriteOnce'],
+            },
+        }
+    yield {
+        'apiVersion': 'v1',
+        'kind': 'PersistentVolumeClaim',
+        'metadata': {'name': 'backups'},
+        'spec': {'accessModes': ['ReadWriteMany'], 'resources': {'requests': {'storage': '8Gi'}}},
+    }
 
 
 def create(work, log, image, etcd, helm_version):
     """Creates the cluster, and returns its first node. `image` is Mainstay's OCI layout, and `etcd` is a binary or None."""
     kubernetes = conda.kubernetes().parents[1]
-    programs = [helm(helm_version), conda.install('coredns/1.8.4', ['coredns=1.8.4'], ['coredns']) / 'coredns']
+    programs = [
+        helm(helm_version),
+        conda.install('coredns/1.8.4', ['coredns=1.8.4'], ['coredns']) / 'coredns',
+    ]
     names = images.image_names(kubernetes, conda.KUBERNETES)
     first, second = nodes = start_nodes(work, 2, kubernetes, names['pause'], log)
     control_plane = images.make_kubernetes_image(kubernetes, conda.KUBERNETES, work)
@@ -74,11 +104,19 @@ def create(work, log, image, etcd, helm_version):
     first.path('/root/kubeadm.yaml').write_text(_configuration(first))
 
     join = re.search(r'kubeadm join .*\\\n.*', first.sh('kubeadm init --config kubeadm.yaml'))[0]
-    first.sh(f'ip address add {API_ADDRESS}/32 dev lo; setsid -f coredns >/var/log/coredns.log 2>&1')
-    second.sh(f'ip route add {API_ADDRESS} via {first.address}; {join} --ignore-preflight-errors SystemVerification')
+    first.sh(
+        f'ip address add {API_ADDRESS}/32 dev lo; setsid -f coredns >/var/log/coredns.log 2>&1'
+    )
+    second.sh(
+        f'ip route add {API_ADDRESS} via {first.address}; {join} --ignore-preflight-errors SystemVerification'
+    )
     for node in nodes:
         first.sh(f'kubectl label node {node.name} topology.kubernetes.io/zone=zone{node.number}')
     first.sh('kubectl label namespace default pod-security.kubernetes.io/enforce=restricted')
     first.sh('kubectl create -f -', yaml.safe_dump_all(_volumes(work)))
-    eventually(lambda: first.sh('kubectl wait --for condition=Ready node --all; getent hosts kubernetes.default.svc.cluster.local'))
+    eventually(
+        lambda: first.sh(
+            'kubectl wait --for condition=Ready node --all; getent hosts kubernetes.default.svc.cluster.local'
+        )
+    )
     return first

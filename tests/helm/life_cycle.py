@@ -1,14 +1,17 @@
 """The stages of the chart's life cycle. Each begins and ends with three members."""
+
 import datetime
 
 import yaml
-from tests.harness.docs import recovery_commands, section_blocks
 
-from tests.kubeadm.nodes import Node, eventually, require
+from tests.harness.docs import recovery_commands, section_blocks
 from tests.helm.kubernetes_cluster import CHART
 from tests.helm.release import Release
+from tests.kubeadm.nodes import Node, eventually, require
 
-INSTALL, OPERATE, BITNAMI = (f'kubernetes/helm{suffix}.md' for suffix in ('', '-operations', '-bitnami'))
+INSTALL, OPERATE, BITNAMI = (
+    f'kubernetes/helm{suffix}.md' for suffix in ('', '-operations', '-bitnami')
+)
 BACKUPS = 'file:///backups'
 
 
@@ -26,22 +29,37 @@ def install(store):
     store.sh(*section_blocks(INSTALL, 'Install'))
     store.start_writer('store-mainstay-root', 'store-mainstay-client-tls')
     store.check()
-    assert len({pod['spec']['nodeName'] for pod in store.list_pods()}) == 2, 'the pods are in one zone'
+    assert len({pod['spec']['nodeName'] for pod in store.list_pods()}) == 2, (
+        'the pods are in one zone'
+    )
 
 
 def access(store):
     """Checks what a client's certificate and a pod's service account cannot do."""
-    host, certificate = 'store-mainstay-0.store-mainstay-headless.default.svc.cluster.local', '--cert store/tls.crt --key store/tls.key'
+    host, certificate = (
+        'store-mainstay-0.store-mainstay-headless.default.svc.cluster.local',
+        '--cert store/tls.crt --key store/tls.key',
+    )
 
     def curl(arguments):
         return store.sh(f'curl -sS --max-time 60 --cacert store/ca.crt {arguments} 2>&1 || true')
+
     assert 'etcdserver' in curl(f'{certificate} https://{host}:2379/version')
     assert 'etcdserver' not in curl(f'https://{host}:2379/version')
     assert 'etcdserver' not in curl(f'{certificate} https://{host}:2380/version')
-    eventually(lambda: require('none of the allowed names' in store.sh('kubectl logs store-mainstay-0'), 'no peer was rejected'))
-    assert 'user name is empty' in curl(f'''{certificate} https://{host}:2379/v3/kv/range -d '{{"key": "YQ=="}}' ''')
+    eventually(
+        lambda: require(
+            'none of the allowed names' in store.sh('kubectl logs store-mainstay-0'),
+            'no peer was rejected',
+        )
+    )
+    assert 'user name is empty' in curl(
+        f"""{certificate} https://{host}:2379/v3/kv/range -d '{{"key": "YQ=="}}' """
+    )
     assert 'etcd_server_has_leader 1' in curl(f'http://{host}:2381/metrics')
-    assert 'forbidden' in store.sh('kubectl --as system:serviceaccount:default:store-mainstay create configmap other 2>&1 || true')
+    assert 'forbidden' in store.sh(
+        'kubectl --as system:serviceaccount:default:store-mainstay create configmap other 2>&1 || true'
+    )
 
 
 def scale(store):
@@ -63,17 +81,30 @@ def upgrade(store):
     store.upgrade('--set image.tag=next')
     assert store.check() == members and not _pod_ids(store) & pods
     store.sh('helm rollback store --wait --timeout 15m')
-    assert 'peer URLs cannot change' in store.sh(f'helm upgrade store {CHART} -f values.yaml --set tls.peers=false 2>&1 || true')
+    assert 'peer URLs cannot change' in store.sh(
+        f'helm upgrade store {CHART} -f values.yaml --set tls.peers=false 2>&1 || true'
+    )
     assert store.check() == members
 
 
 def credentials(store):
     """Changes the password of root, renews the certificates, and rolls back. The pods must still shrink and grow the cluster."""
-    store.sh('echo changed >password.txt\n' + section_blocks(OPERATE, 'Change or reset the password of root')[0])
+    store.sh(
+        'echo changed >password.txt\n'
+        + section_blocks(OPERATE, 'Change or reset the password of root')[0]
+    )
     (store.files / 'password').write_text('changed')
     store.sh(*section_blocks(OPERATE, 'Renew the certificates'))
     store.check()
-    assert len({store.get(f'secret store-mainstay-peer-tls{suffix}')['data']['tls.crt'] for suffix in ('', '-1')}) == 2
+    assert (
+        len(
+            {
+                store.get(f'secret store-mainstay-peer-tls{suffix}')['data']['tls.crt']
+                for suffix in ('', '-1')
+            }
+        )
+        == 2
+    )
     store.sh('helm rollback store --wait --timeout 15m')
     for replicas in (1, 3):
         store.scale(replicas)
@@ -88,7 +119,12 @@ def lost_volume(store):
     store.scale(0)
     store.sh('kubectl delete pvc data-store-mainstay-0')
     store.scale(1)
-    eventually(lambda: require('no new cluster is created' in store.sh('kubectl describe pod store-mainstay-0'), 'pod 0 does not wait'))
+    eventually(
+        lambda: require(
+            'no new cluster is created' in store.sh('kubectl describe pod store-mainstay-0'),
+            'pod 0 does not wait',
+        )
+    )
     store.scale(3)
     assert store.check() == members
 
@@ -109,15 +145,23 @@ def lost_quorum(store):
     store.await_writes()
     for ordinal in (0, 3):
         _freeze_member(store, ordinal)
-    store.sh('kubectl delete pvc data-store-mainstay-{0,3,4} --wait=false; kubectl delete pod store-mainstay-{0,3,4} --grace-period=1')
+    store.sh(
+        'kubectl delete pvc data-store-mainstay-{0,3,4} --wait=false; kubectl delete pod store-mainstay-{0,3,4} --grace-period=1'
+    )
 
     def compare():
         plan = store.sh(*section_blocks(OPERATE, 'Recover from the loss of most volumes'))
-        require(all(f'store-mainstay-{n}' in plan.split('Newest:')[0] for n in (1, 2)), f'a survivor was not compared:\n{plan}')
+        require(
+            all(f'store-mainstay-{n}' in plan.split('Newest:')[0] for n in (1, 2)),
+            f'a survivor was not compared:\n{plan}',
+        )
         return plan
+
     store.sh(recovery_commands(eventually(compare)))
     store.check(5)
-    assert max(int(revision) for _, _, revision in store.acknowledged()) > 10**9, 'the revision was not bumped'
+    assert max(int(revision) for _, _, revision in store.acknowledged()) > 10**9, (
+        'the revision was not bumped'
+    )
     store.scale(3)
     store.check()
 
@@ -129,7 +173,11 @@ def restore(store):
     store.stop_writer()
     time = datetime.datetime.now(datetime.timezone.utc).isoformat()
     late = store.ctl(0, 'put too-late value')['header']['revision']
-    eventually(lambda: store.sh(f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --at {late}'))
+    eventually(
+        lambda: store.sh(
+            f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --at {late}'
+        )
+    )
     store.sh(f'URL={BACKUPS} TIME={time}\n' + section_blocks(OPERATE, 'Restore from backups')[0])
     store.cluster_id = None
     store.start_writer()
@@ -144,17 +192,25 @@ def restore(store):
 def copy(store):
     """Restores a second release with one member and its own Secrets, from the output of `helm template`."""
     arguments = f'copy {CHART} -f values.yaml --set replicas=1'
-    store.sh(f'helm template {arguments} --dry-run=server -s templates/secrets.yaml | kubectl create -f -')
+    store.sh(
+        f'helm template {arguments} --dry-run=server -s templates/secrets.yaml | kubectl create -f -'
+    )
     render = f'helm template {arguments},auth.existingSecret=copy-mainstay-root,tls.source=secret,backup.to=,restore.from={BACKUPS}'
-    render += ''.join(f',tls.{role}Secret=copy-mainstay-{role}-tls' for role in ('peer', 'server', 'admin'))
+    render += ''.join(
+        f',tls.{role}Secret=copy-mainstay-{role}-tls' for role in ('peer', 'server', 'admin')
+    )
     second = Release(store.node, 'copy', 'copy-mainstay')
     second.files.mkdir()
-    (second.files / 'acknowledged').write_text(''.join(' '.join(write) + '\n' for write in store.acknowledged()))
+    (second.files / 'acknowledged').write_text(
+        ''.join(' '.join(write) + '\n' for write in store.acknowledged())
+    )
     eventually(lambda: store.ctl(0, 'backup now'))
     (second.files / 'password').write_bytes((store.files / 'password').read_bytes())
     second.start_writer('copy-mainstay-client-tls')
     for replicas in (1, 1, 2):
-        store.sh(f'{render},replicas={replicas} --set "restore.args={{--at=latest}}" | kubectl apply -f -')
+        store.sh(
+            f'{render},replicas={replicas} --set "restore.args={{--at=latest}}" | kubectl apply -f -'
+        )
         second.check(replicas)
     (second.files / 'stop').touch()
     second.scale(0)
@@ -173,7 +229,9 @@ def bitnami(store):
     old.sh(*section_blocks(BITNAMI, '1. Prepare'))
     old.start_writer('old-root')
     old.await_writes()
-    old.node.path('/root/from-bitnami.yaml').write_text(*section_blocks(BITNAMI, '2. Write the values', 'yaml'))
+    old.node.path('/root/from-bitnami.yaml').write_text(
+        *section_blocks(BITNAMI, '2. Write the values', 'yaml')
+    )
     old.sh(*section_blocks(BITNAMI, '3. Upgrade'))
     members = {int(member['ID']) for member in before['members']}
     assert old.check() == members
@@ -182,5 +240,18 @@ def bitnami(store):
     assert old.check() == members
 
 
-STAGES = {stage.__name__.replace('_', '-'): stage
-          for stage in (install, access, scale, upgrade, credentials, lost_volume, lost_quorum, restore, copy, bitnami)}
+STAGES = {
+    stage.__name__.replace('_', '-'): stage
+    for stage in (
+        install,
+        access,
+        scale,
+        upgrade,
+        credentials,
+        lost_volume,
+        lost_quorum,
+        restore,
+        copy,
+        bitnami,
+    )
+}

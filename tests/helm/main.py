@@ -3,6 +3,7 @@
 The stage "install" always runs. The logs are in build/chart/logs.
 `tools/dev chart_tests --quick` only lints and renders the chart.
 """
+
 import argparse
 import pathlib
 import shutil
@@ -24,22 +25,39 @@ def run_stages(node, names):
     for name in names:
         began = time.monotonic()
         STAGES[name](store)
-        print(f'{name:<14}{time.monotonic() - began:5.0f} s  passed, after {len(store.acknowledged())} acknowledged writes')
+        print(
+            f'{name:<14}{time.monotonic() - began:5.0f} s  passed, after {len(store.acknowledged())} acknowledged writes'
+        )
     print(f'{len(names)} stages passed')
 
 
 def main():
     parser = argparse.ArgumentParser(prog='tools/dev chart_tests', description=__doc__)
-    parser.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
-    parser.add_argument('--helm', choices=kubernetes_cluster.HELM_VERSIONS, default=kubernetes_cluster.HELM_VERSIONS[-1])
-    parser.add_argument('stages', metavar='STAGE', nargs='*', help=f'the stages to run (default: all): {" ".join(STAGES)}')
+    parser.add_argument(
+        '--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package'
+    )
+    parser.add_argument(
+        '--helm',
+        choices=kubernetes_cluster.HELM_VERSIONS,
+        default=kubernetes_cluster.HELM_VERSIONS[-1],
+    )
+    parser.add_argument(
+        'stages',
+        metavar='STAGE',
+        nargs='*',
+        help=f'the stages to run (default: all): {" ".join(STAGES)}',
+    )
     args = parser.parse_args()
     if unknown := set(args.stages) - set(STAGES):
         parser.error(f'unknown stage {min(unknown)}')
     names = [name for name in STAGES if name in ('install', *(args.stages or STAGES))]
     with claim_nodes(WORK):
         image = find_or_build_package(args.package) / 'image'
-        etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd' if 'bitnami' in names else None
+        etcd = (
+            prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
+            if 'bitnami' in names
+            else None
+        )
         shutil.rmtree(LOGS, ignore_errors=True)
         LOGS.mkdir()
         try:

@@ -1,9 +1,10 @@
 """Controls one Helm release and its writing client, and checks the members."""
+
 import base64
 import json
 
-from tests.kubeadm.nodes import eventually, require
 from tests.helm.kubernetes_cluster import CHART
+from tests.kubeadm.nodes import eventually, require
 
 
 class Release:
@@ -20,7 +21,9 @@ class Release:
 
     def ctl(self, ordinal, arguments):
         """Runs mainstayctl in a pod, and returns the parsed output."""
-        return json.loads(self.sh(f'kubectl exec {self.pods}-{ordinal} -- mainstayctl {arguments} -w json'))
+        return json.loads(
+            self.sh(f'kubectl exec {self.pods}-{ordinal} -- mainstayctl {arguments} -w json')
+        )
 
     def upgrade(self, flags=''):
         """Upgrades the release to values.yaml and `flags`, and waits for its pods."""
@@ -29,7 +32,9 @@ class Release:
     def scale(self, replicas):
         """Scales the StatefulSet without Helm, and waits until it has that many pods."""
         self.sh(f'kubectl scale statefulset {self.pods} --replicas {replicas}')
-        eventually(lambda: require(len(self.list_pods()) == replicas, f'there are not {replicas} pods'))
+        eventually(
+            lambda: require(len(self.list_pods()) == replicas, f'there are not {replicas} pods')
+        )
 
     def list_pods(self):
         return self.get(f'pods -l app.kubernetes.io/instance={self.name}')['items']
@@ -40,8 +45,10 @@ class Release:
         for secret in secrets:
             for name, value in self.get(f'secret {secret}')['data'].items():
                 (self.files / name).write_bytes(base64.b64decode(value))
-        self.sh(f'rm -f {self.name}/stop; '
-                f'setsid -f python3 writer.py {self.pods} {self.name} >>{self.name}/acknowledged 2>>/var/log/writer.log')
+        self.sh(
+            f'rm -f {self.name}/stop; '
+            f'setsid -f python3 writer.py {self.pods} {self.name} >>{self.name}/acknowledged 2>>/var/log/writer.log'
+        )
 
     def stop_writer(self):
         (self.files / 'stop').touch()
@@ -49,12 +56,17 @@ class Release:
 
     def acknowledged(self):
         """Returns the key, the value and the revision of every acknowledged write."""
-        return {tuple(line.split()) for line in (self.files / 'acknowledged').read_text().split('\n')[:-1]}
+        return {
+            tuple(line.split())
+            for line in (self.files / 'acknowledged').read_text().split('\n')[:-1]
+        }
 
     def await_writes(self):
         """Waits until the client has made 20 more writes."""
         before = len(self.acknowledged())
-        eventually(lambda: require(len(self.acknowledged()) >= before + 20, 'the client cannot write'))
+        eventually(
+            lambda: require(len(self.acknowledged()) >= before + 20, 'the client cannot write')
+        )
 
     def check(self, replicas=3):
         """Checks that exactly the pods are voters of the same cluster, and that each has every acknowledged write.
@@ -67,16 +79,29 @@ class Release:
             self.sh(f'kubectl rollout status statefulset {self.pods} --timeout 30s')
             require(len(self.list_pods()) == replicas, 'surplus pods still run')
             members = self.ctl(0, 'member list')['members']
-            require(sorted(m.get('name', '') for m in members) == names and not any(m.get('isLearner') for m in members), members)
+            require(
+                sorted(m.get('name', '') for m in members) == names
+                and not any(m.get('isLearner') for m in members),
+                members,
+            )
             return {member['ID'] for member in members}
+
         ids = eventually(settled)
         self.await_writes()
         expected = self.acknowledged()
         for ordinal, name in enumerate(names):
             response = eventually(lambda: self.ctl(ordinal, 'get /written/ --prefix'))
             self.cluster_id = self.cluster_id or response['header']['cluster_id']
-            assert response['header']['cluster_id'] == self.cluster_id, f'{name} is in a second cluster'
-            lost = expected - {(base64.b64decode(kv['key']).decode(), base64.b64decode(kv['value']).decode(), str(kv['mod_revision']))
-                               for kv in response.get('kvs', [])}
+            assert response['header']['cluster_id'] == self.cluster_id, (
+                f'{name} is in a second cluster'
+            )
+            lost = expected - {
+                (
+                    base64.b64decode(kv['key']).decode(),
+                    base64.b64decode(kv['value']).decode(),
+                    str(kv['mod_revision']),
+                )
+                for kv in response.get('kvs', [])
+            }
             assert not lost, f'{name} lacks {len(lost)} acknowledged writes, such as {min(lost)}'
         return ids

@@ -1,4 +1,5 @@
 """Lints and renders the Helm chart with Helm 3 and 4. It needs no cluster."""
+
 import base64
 import json
 import pathlib
@@ -9,20 +10,41 @@ import tempfile
 import unittest
 
 import yaml
-from tests.harness import ROOT
 
+from tests.harness import ROOT
 from tests.helm.kubernetes_cluster import CHART, HELM_VERSIONS, TAG, helm
 
-OWN_SECRETS = {'tls': {'source': 'secret', 'serverSecret': 'a', 'peerSecret': 'b', 'adminSecret': 'd'}, 'auth': {'existingSecret': 'c'}}
+OWN_SECRETS = {
+    'tls': {'source': 'secret', 'serverSecret': 'a', 'peerSecret': 'b', 'adminSecret': 'd'},
+    'auth': {'existingSecret': 'c'},
+}
 EVERYTHING = {
-    'tls': {'source': 'certManager', 'issuerRef': {'name': 'ca'}, 'extraDnsNames': ['*.example.com']},
-    'backup': {'to': 's3://b/p?region=r&x=y', 'existingClaim': 'c', 'keySecret': 'k', 'credentialsSecret': 's'},
+    'tls': {
+        'source': 'certManager',
+        'issuerRef': {'name': 'ca'},
+        'extraDnsNames': ['*.example.com'],
+    },
+    'backup': {
+        'to': 's3://b/p?region=r&x=y',
+        'existingClaim': 'c',
+        'keySecret': 'k',
+        'credentialsSecret': 's',
+    },
     'restore': {'from': 's3://b/old', 'args': ['--at=latest']},
     'monitoring': {'podMonitor': True, 'rules': True, 'dashboard': True, 'labels': {'team': 'a'}},
-    'extraVolumes': [{'name': 'x', 'emptyDir': {}}], 'extraVolumeMounts': [{'name': 'x', 'mountPath': '/x'}],
-    'extraEnv': [{'name': 'A', 'value': '1'}], 'tolerations': [{'operator': 'Exists'}], 'podLabels': {'a': 'b'}}
-VARIANTS = [{}, OWN_SECRETS, EVERYTHING, {'replicas': 1, 'tls': {'clients': False}},
-            {'tls': {'clients': False, 'peers': False}, 'auth': {'enabled': False}, 'networkPolicy': False}]
+    'extraVolumes': [{'name': 'x', 'emptyDir': {}}],
+    'extraVolumeMounts': [{'name': 'x', 'mountPath': '/x'}],
+    'extraEnv': [{'name': 'A', 'value': '1'}],
+    'tolerations': [{'operator': 'Exists'}],
+    'podLabels': {'a': 'b'},
+}
+VARIANTS = [
+    {},
+    OWN_SECRETS,
+    EVERYTHING,
+    {'replicas': 1, 'tls': {'clients': False}},
+    {'tls': {'clients': False, 'peers': False}, 'auth': {'enabled': False}, 'networkPolicy': False},
+]
 
 
 class Helm3Test(unittest.TestCase):
@@ -30,19 +52,38 @@ class Helm3Test(unittest.TestCase):
 
     def setUp(self):
         # This copy of the chart takes itself for connected to a cluster.
-        self.chart = shutil.copytree(ROOT / CHART, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'chart')
+        self.chart = shutil.copytree(
+            ROOT / CHART, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'chart'
+        )
         helpers = self.chart / 'templates/_helpers.tpl'
         helpers.write_text(helpers.read_text().replace('if not (lookup', 'if (lookup'))
 
     def helm(self, values, *command):
-        return subprocess.run([helm(self.version), *command, self.chart, '--kube-version=1.34.0', '-n', 'ns', '-f', '-'], text=True,
-                              input=json.dumps({'image': {'repository': 'r'}, 'fullnameOverride': 's'} | values), capture_output=True)
+        return subprocess.run(
+            [
+                helm(self.version),
+                *command,
+                self.chart,
+                '--kube-version=1.34.0',
+                '-n',
+                'ns',
+                '-f',
+                '-',
+            ],
+            text=True,
+            input=json.dumps({'image': {'repository': 'r'}, 'fullnameOverride': 's'} | values),
+            capture_output=True,
+        )
 
     def render(self, values):
         """Returns the objects by "KIND/NAME"."""
         done = self.helm(values, 'template')
         self.assertEqual(done.returncode, 0, done.stderr)
-        return {f'{one["kind"]}/{one["metadata"]["name"]}': one for one in yaml.safe_load_all(done.stdout) if one}
+        return {
+            f'{one["kind"]}/{one["metadata"]["name"]}': one
+            for one in yaml.safe_load_all(done.stdout)
+            if one
+        }
 
     def test_each_variant_passes_lint_and_mounts_the_files_that_it_names(self):
         for values in VARIANTS:
@@ -50,16 +91,28 @@ class Helm3Test(unittest.TestCase):
                 lint = self.helm(values, 'lint', '--strict')
                 self.assertEqual(lint.returncode, 0, lint.stdout)
                 pod = self.render(values)['StatefulSet/s']['spec']['template']['spec']
-                mounts = {mount['name']: mount['mountPath'] for mount in pod['containers'][0]['volumeMounts']}
-                self.assertEqual(set(mounts), {'data'} | {volume['name'] for volume in pod['volumes']})
-                self.assertLessEqual(set(re.findall(r'/etc/mainstay/\w+', str(pod))), set(mounts.values()))
+                mounts = {
+                    mount['name']: mount['mountPath']
+                    for mount in pod['containers'][0]['volumeMounts']
+                }
+                self.assertEqual(
+                    set(mounts), {'data'} | {volume['name'] for volume in pod['volumes']}
+                )
+                self.assertLessEqual(
+                    set(re.findall(r'/etc/mainstay/\w+', str(pod))), set(mounts.values())
+                )
 
     def test_wrong_values_are_refused(self):
-        for values, error in (({'replicaCount': 5}, 'replicaCount'), ({'replicas': -1}, 'replicas'), ({'image': {}}, 'image.repository'),
-                              ({'extraArgs': ['--force-new-cluster']}, 'extraArgs'), ({'tls': {'source': 'secret'}}, 'adminSecret'),
-                              ({'extraEnv': [{'name': 'ETCD_FORCE_NEW_CLUSTER', 'value': 'true'}]}, 'extraEnv'),
-                              ({'tls': {'source': 'certManager'}}, 'issuerRef'),
-                              ({'image': {'repository': 'r', 'tag': '3.7.4-mainstay.0.3.0'}}, 'needs Mainstay 0.4.0')):
+        for values, error in (
+            ({'replicaCount': 5}, 'replicaCount'),
+            ({'replicas': -1}, 'replicas'),
+            ({'image': {}}, 'image.repository'),
+            ({'extraArgs': ['--force-new-cluster']}, 'extraArgs'),
+            ({'tls': {'source': 'secret'}}, 'adminSecret'),
+            ({'extraEnv': [{'name': 'ETCD_FORCE_NEW_CLUSTER', 'value': 'true'}]}, 'extraEnv'),
+            ({'tls': {'source': 'certManager'}}, 'issuerRef'),
+            ({'image': {'repository': 'r', 'tag': '3.7.4-mainstay.0.3.0'}}, 'needs Mainstay 0.4.0'),
+        ):
             done = self.helm(values, 'template')
             self.assertNotEqual(done.returncode, 0, values)
             self.assertIn(error, done.stderr)
@@ -68,21 +121,43 @@ class Helm3Test(unittest.TestCase):
         installed = self.render({})
         # From here on, `lookup` reads the installed objects from the values.
         for file in self.chart.glob('templates/*.yaml'):
-            file.write_text(re.sub(r'lookup \S+ "(\w+)" \S+ (\$\w+)', r'get $.Values.global (print "\1/" \2)', file.read_text()))
+            file.write_text(
+                re.sub(
+                    r'lookup \S+ "(\w+)" \S+ (\$\w+)',
+                    r'get $.Values.global (print "\1/" \2)',
+                    file.read_text(),
+                )
+            )
         self.render({'replicas': 1, 'global': installed})
-        for values, error in (({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'), (EVERYTHING, 'immutable Secret')):
+        for values, error in (
+            ({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'),
+            (EVERYTHING, 'immutable Secret'),
+        ):
             self.assertIn(error, self.helm(values | {'global': installed}, 'template').stderr)
 
     def test_the_network_policy_admits_only_the_members_and_the_listed_peers(self):
         namespace, other = [{'podSelector': {}}], [{'namespaceSelector': {}}]
-        for allowed, expected in (({}, [([2379], namespace), ([2381], namespace)]), ({'clients': [], 'metrics': other}, [([2381], other)])):
+        for allowed, expected in (
+            ({}, [([2379], namespace), ([2381], namespace)]),
+            ({'clients': [], 'metrics': other}, [([2381], other)]),
+        ):
             policy = self.render({'allowFrom': allowed})['NetworkPolicy/s']['spec']
-            self.assertEqual([([one['port'] for one in rule['ports']], rule['from']) for rule in policy['ingress']],
-                             expected + [([2379, 2380], [{'podSelector': policy['podSelector']}])])
+            self.assertEqual(
+                [
+                    ([one['port'] for one in rule['ports']], rule['from'])
+                    for rule in policy['ingress']
+                ],
+                expected + [([2379, 2380], [{'podSelector': policy['podSelector']}])],
+            )
 
     def test_neither_of_two_members_can_be_evicted(self):
         for replicas, evictions in ((2, 0), (3, 1)):
-            self.assertEqual(self.render({'replicas': replicas})['PodDisruptionBudget/s']['spec']['maxUnavailable'], evictions)
+            self.assertEqual(
+                self.render({'replicas': replicas})['PodDisruptionBudget/s']['spec'][
+                    'maxUnavailable'
+                ],
+                evictions,
+            )
 
     def test_without_a_cluster_the_output_is_repeatable_or_refused(self):
         self.chart = ROOT / CHART
@@ -94,22 +169,38 @@ class Helm3Test(unittest.TestCase):
 
     def test_only_the_peer_and_admin_certificates_have_a_common_name(self):
         generated, requested = self.render({}), self.render(EVERYTHING)
-        for role, name in (('peer', 'peer.s.ns'), ('admin', 'root'), ('server', ''), ('client', '')):
-            subject = subprocess.check_output(['openssl', 'x509', '-noout', '-subject'],
-                                              input=base64.b64decode(generated[f'Secret/s-{role}-tls']['data']['tls.crt']))
+        for role, name in (
+            ('peer', 'peer.s.ns'),
+            ('admin', 'root'),
+            ('server', ''),
+            ('client', ''),
+        ):
+            subject = subprocess.check_output(
+                ['openssl', 'x509', '-noout', '-subject'],
+                input=base64.b64decode(generated[f'Secret/s-{role}-tls']['data']['tls.crt']),
+            )
             self.assertEqual(subject.decode().rpartition('=')[2].strip(), name)
             self.assertEqual(requested[f'Certificate/s-{role}']['spec'].get('commonName', ''), name)
         self.assertIn("'--peer-cert-allowed-cn=peer.s.ns'", str(requested['StatefulSet/s']))
 
     def test_the_monitoring_objects_contain_the_shipped_files(self):
         objects, shipped = self.render(EVERYTHING), ROOT / 'deploy/monitoring'
-        self.assertEqual(objects['PrometheusRule/s']['spec'], yaml.safe_load((shipped / 'rules.yaml').read_text()))
-        self.assertEqual(objects['ConfigMap/s-dashboard']['data']['mainstay.json'], (shipped / 'dashboard.json').read_text())
+        self.assertEqual(
+            objects['PrometheusRule/s']['spec'],
+            yaml.safe_load((shipped / 'rules.yaml').read_text()),
+        )
+        self.assertEqual(
+            objects['ConfigMap/s-dashboard']['data']['mainstay.json'],
+            (shipped / 'dashboard.json').read_text(),
+        )
         self.assertEqual(objects['PodMonitor/s']['metadata']['labels']['team'], 'a')
 
     def test_the_chart_has_the_version_of_the_static_pod(self):
         self.assertIn(f':{TAG}\n', (ROOT / 'deploy/kubernetes/etcd.yaml').read_text())
-        self.assertEqual(yaml.safe_load((ROOT / CHART / 'Chart.yaml').read_text())['version'], TAG.partition('-mainstay.')[2])
+        self.assertEqual(
+            yaml.safe_load((ROOT / CHART / 'Chart.yaml').read_text())['version'],
+            TAG.partition('-mainstay.')[2],
+        )
 
 
 class Helm4Test(Helm3Test):

@@ -3,6 +3,7 @@
 Runs on a node, and writes new keys to pods 0 to 4 until DIRECTORY/stop exists. Prints the key, the value and the revision of
 each acknowledged write. DIRECTORY has the file `password`, and with TLS also tls.crt, tls.key and ca.crt.
 """
+
 import base64
 import http.client
 import json
@@ -23,17 +24,28 @@ def main(name, directory):
 
     def call(pod, path, body, headers):
         url = f'{"https" if tls else "http"}://{name}-{pod}.{name}-headless.default.svc.cluster.local:2379/v3/{path}'
-        with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), headers), timeout=3, context=tls) as response:
+        with urllib.request.urlopen(
+            urllib.request.Request(url, json.dumps(body).encode(), headers), timeout=3, context=tls
+        ) as response:
             return json.load(response)
 
     tokens = {}
     while not (directory / 'stop').exists():
-        pod, pair = random.randrange(5), {'key': f'/written/{uuid.uuid4().hex}', 'value': uuid.uuid4().hex}
+        pod, pair = (
+            random.randrange(5),
+            {'key': f'/written/{uuid.uuid4().hex}', 'value': uuid.uuid4().hex},
+        )
         login = {'name': 'root', 'password': (directory / 'password').read_text()}
         try:
             token = tokens.pop(pod, None) or call(pod, 'auth/authenticate', login, {})['token']
-            request = {field: base64.b64encode(text.encode()).decode() for field, text in pair.items()}
-            print(*pair.values(), call(pod, 'kv/put', request, {'Authorization': token})['header']['revision'], flush=True)
+            request = {
+                field: base64.b64encode(text.encode()).decode() for field, text in pair.items()
+            }
+            print(
+                *pair.values(),
+                call(pod, 'kv/put', request, {'Authorization': token})['header']['revision'],
+                flush=True,
+            )
             tokens[pod] = token
         except (OSError, http.client.HTTPException) as error:
             print(time.strftime('%T'), f'pod {pod}: {error}', file=sys.stderr)

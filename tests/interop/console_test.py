@@ -2,6 +2,7 @@
 
 The environment variable MAINSTAY_ETCD names an etcd binary. tests/integration/operator/console_test.py tests the HTTP server.
 """
+
 import base64
 import json
 import os
@@ -23,14 +24,16 @@ HOSTILE_KEYS = {
     b'\x1b[2J\n\x00': r'\x1b[2J\x0a\x00',
     'right\u202etfel\u200b'.encode(): r'right\xe2\x80\xaetfel\xe2\x80\x8b',
     b'\xff\xfe': r'\xff\xfe',
-    br'\xff\xfe': r'\x5cxff\x5cxfe',
+    rb'\xff\xfe': r'\x5cxff\x5cxfe',
     'größe'.encode(): 'größe',
 }
 
 
 def setUpModule():
     global browser
-    directory = unittest.enterModuleContext(tempfile.TemporaryDirectory(prefix='mainstay-browser-', ignore_cleanup_errors=True))
+    directory = unittest.enterModuleContext(
+        tempfile.TemporaryDirectory(prefix='mainstay-browser-', ignore_cleanup_errors=True)
+    )
     browser = Browser(pathlib.Path(directory))
     unittest.addModuleCleanup(browser.close)
 
@@ -58,18 +61,29 @@ class ConsolePageTest(FastTestCase):
     def check_page(self, tab, origin):
         self.assertEqual(tab.events('Runtime.exceptionThrown'), [])
         # The network's entries report error responses, which some tests provoke. Violations of the policy have another source.
-        self.assertEqual([event for event in tab.events('Log.entryAdded')
-                          if event['entry']['level'] == 'error' and event['entry']['source'] != 'network'], [])
+        self.assertEqual(
+            [
+                event
+                for event in tab.events('Log.entryAdded')
+                if event['entry']['level'] == 'error' and event['entry']['source'] != 'network'
+            ],
+            [],
+        )
         urls = [event['request']['url'] for event in tab.events('Network.requestWillBeSent')]
         self.assertIn(origin + 'chart.min.js', urls)
         self.assertEqual([url for url in urls if not url.startswith(origin)], [])
-        self.assertEqual(tab.evaluate('document.querySelectorAll("main img, main script").length'), 0)
+        self.assertEqual(
+            tab.evaluate('document.querySelectorAll("main img, main script").length'), 0
+        )
 
     def test_a_link_works_in_one_tab_and_the_session_survives_a_reload(self):
         console = Console(self.member())
         first = self.open(console.link)
         first.wait_for_text(VERDICT, '#health')
-        self.assertEqual(first.evaluate('[location.hash, document.cookie, localStorage.length]'), ['#overview', '', 0])
+        self.assertEqual(
+            first.evaluate('[location.hash, document.cookie, localStorage.length]'),
+            ['#overview', '', 0],
+        )
         with self.assertRaisesRegex(AssertionError, 'TrustedHTML'):
             first.evaluate('document.body.innerHTML = "<b>"')
         browser.events.clear()  # That attempt has logged a violation.
@@ -91,13 +105,30 @@ class ConsolePageTest(FastTestCase):
         tab = self.open_console(third, '--command-timeout=5s')
         tab.wait_for_text('3 of 3\nCan survive 1 more failure')
         for member in third.call('cluster/member/list', {})['members']:
-            tab.wait_for_text(rf'{member["name"]}\s+\w+\s+healthy\s+Mainstay \S+\s+{int(member["ID"]):x}\n', '#topology')
-        tab.wait_for_text(rf'{third.name} [0-9.]*[1-9]', '#requests-legend')  # These are the console's own requests.
-        self.assertTrue(tab.evaluate('Chart.getChart("requests").data.datasets.some(series => series.data.some(point => point.y > 0))'))
-        wait_until(lambda: put(third, b'k', 1) and re.search(rf'{third.name} [0-9.]*[1-9]', tab.text('#writes-p99-legend')), tab.text)
+            tab.wait_for_text(
+                rf'{member["name"]}\s+\w+\s+healthy\s+Mainstay \S+\s+{int(member["ID"]):x}\n',
+                '#topology',
+            )
+        tab.wait_for_text(
+            rf'{third.name} [0-9.]*[1-9]', '#requests-legend'
+        )  # These are the console's own requests.
+        self.assertTrue(
+            tab.evaluate(
+                'Chart.getChart("requests").data.datasets.some(series => series.data.some(point => point.y > 0))'
+            )
+        )
+        wait_until(
+            lambda: (
+                put(third, b'k', 1)
+                and re.search(rf'{third.name} [0-9.]*[1-9]', tab.text('#writes-p99-legend'))
+            ),
+            tab.text,
+        )
 
         first.kill()
-        tab.wait_for_text(f'2 of 3\nCannot survive another failure.*warning\nmembers\n{first.name} does not respond')
+        tab.wait_for_text(
+            f'2 of 3\nCannot survive another failure.*warning\nmembers\n{first.name} does not respond'
+        )
         tab.wait_for_text(f'({second.name}|{third.name}) in term', '#elections li:first-child')
         second.kill()
         tab.wait_for_text('failure\nquorum\n[^\n]*no quorum.*No leader')
@@ -114,7 +145,9 @@ class ConsolePageTest(FastTestCase):
         first.cluster.start()
         firewalls[0].block(second)
         firewalls[1].block(first)
-        self.open_console(third).wait_for_text(f'link to ({first.name}|{second.name}) is broken', '#topology')
+        self.open_console(third).wait_for_text(
+            f'link to ({first.name}|{second.name}) is broken', '#topology'
+        )
 
     def test_a_shadow_shows_its_verdict(self):
         cluster = self.cluster(1)
@@ -144,15 +177,21 @@ class ConsolePageTest(FastTestCase):
 
     def test_the_treemap_has_proportional_tiles_and_leads_to_the_history_of_a_key(self):
         member = self.member()
-        for key, size in {'pods/web/a': 300, 'pods/web/b': 100, 'pods/db/a': 200, 'secrets/db/a': 300, 'events/db/a': 100}.items():
+        for key, size in {
+            'pods/web/a': 300,
+            'pods/web/b': 100,
+            'pods/db/a': 200,
+            'secrets/db/a': 300,
+            'events/db/a': 100,
+        }.items():
             put(member, b'/registry/' + key.encode(), size * 1000)
         tab = self.open_console(member)
         tab.click('nav a', 'Key space')
         tab.wait_for_text('pods/', '#treemap')
-        shares = tab.evaluate('''{
+        shares = tab.evaluate("""{
             const area = (node) => node.offsetWidth * node.offsetHeight;
             Object.fromEntries([...document.querySelectorAll(".tile")].map(
-                (tile) => [tile.title.split("\\n")[0], area(tile) / area(tile.parentNode)]))}''')
+                (tile) => [tile.title.split("\\n")[0], area(tile) / area(tile.parentNode)]))}""")
         for resource, share in {'pods': 0.6, 'secrets': 0.3, 'events': 0.1}.items():
             self.assertAlmostEqual(shares[f'/registry/{resource}/'], share, delta=0.01)
 
@@ -161,7 +200,9 @@ class ConsolePageTest(FastTestCase):
         self.assertEqual(tab.text('.tile .name').split(), ['a', 'b'])
         tab.click('a.tile', '100 kB')
         tab.wait_for_text(r'created.*127\.0\.0\.1:\d+.*100 kB', '#versions')
-        self.assertEqual(tab.evaluate('document.getElementById("history-key").value'), '/registry/pods/web/b')
+        self.assertEqual(
+            tab.evaluate('document.getElementById("history-key").value'), '/registry/pods/web/b'
+        )
 
     def test_the_activity_shows_reads_writes_and_latency_and_nodes_have_their_name(self):
         member = self.member()
@@ -207,8 +248,18 @@ class ConsolePageTest(FastTestCase):
     def test_the_history_shows_the_diff_of_each_write_as_text(self):
         member = self.member()
         for image in ('web:1', 'web:2', '<img src>'):
-            member.ctl('put', '/registry/pods/shop/web',
-                       json.dumps({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'uid': 'u1'}, 'spec': {'image': image}}))
+            member.ctl(
+                'put',
+                '/registry/pods/shop/web',
+                json.dumps(
+                    {
+                        'apiVersion': 'v1',
+                        'kind': 'Pod',
+                        'metadata': {'uid': 'u1'},
+                        'spec': {'image': image},
+                    }
+                ),
+            )
         tab = self.open_console(member)
         tab.click('nav a', 'Key history')
         tab.wait_for_text('Enter a key')
@@ -230,8 +281,10 @@ class ConsolePageTest(FastTestCase):
             tab.wait_for_text(rf'^{revision}\s+created', '#history:not(.outdated) tbody')
 
     def test_hostile_names_of_members_and_users_are_shown_as_text(self):
-        cluster = self.cluster(1, '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns')
-        member, = cluster.members
+        cluster = self.cluster(
+            1, '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns'
+        )
+        (member,) = cluster.members
         member.name = '<img src>\u202e'
         member.start()
         member.call('auth/user/add', {'name': MARKUP, 'password': 'secret'})

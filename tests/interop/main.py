@@ -3,18 +3,33 @@
 The command installs what it needs, builds etcd and the other tools from the Go modules that tests/go/go.mod
 pins, and runs the steps in parallel. A step that skips a test fails. The logs are in build/interop/logs.
 """
+
 import argparse
 import pathlib
 import sys
 
 from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, prepare
-from tests.harness.steps import Step, exit_on_sigterm, python, run_steps, seed_of_commit, select_steps
+from tests.harness.steps import (
+    Step,
+    exit_on_sigterm,
+    python,
+    run_steps,
+    seed_of_commit,
+    select_steps,
+)
 
 LOGS = ROOT / 'build/interop/logs'
 TOOLS = golang.TOOLS
-TARGETS = ['mainstay', 'mainstayctl', 'mainstayutl', 'grpc_test_server', 'transport_etcd_test', 'damage_store',
-           'certificate_verdicts']
+TARGETS = [
+    'mainstay',
+    'mainstayctl',
+    'mainstayutl',
+    'grpc_test_server',
+    'transport_etcd_test',
+    'damage_store',
+    'certificate_verdicts',
+]
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
 # With these seeds, the search at the socket has killed members.
 ANNOUNCED_HELLO_SEED = 257
@@ -36,30 +51,103 @@ def define_steps(binaries, seed, full):
     # A long election timeout keeps the leader in place on a loaded machine.
     stable_leader = ['-flags', '--heartbeat-interval=200 --election-timeout=2500']
     steps = {
-        'mixed': Step([*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]),
+        'mixed': Step(
+            [*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]
+        ),
         # The short form has a fixed seed, so that its duration stays the same.
-        'setups': Step([TOOLS / 'setups', '-etcd', etcd, '-mainstay', mainstay,
-                        *(['-seed', seed] if full else ['-short', '-parallel', 5, '-linger', 0])]),
-        'client': Step([TOOLS / 'client.test', '-test.v', '-test.parallel=8'], golang.MODULE / 'conformance/client',
-                       {'CONFORMANCE_SERVER': mainstay, 'CONFORMANCE_CTL': ctl, 'CONFORMANCE_FULL': '1' if full else ''}),
+        'setups': Step(
+            [
+                TOOLS / 'setups',
+                '-etcd',
+                etcd,
+                '-mainstay',
+                mainstay,
+                *(['-seed', seed] if full else ['-short', '-parallel', 5, '-linger', 0]),
+            ]
+        ),
+        'client': Step(
+            [TOOLS / 'client.test', '-test.v', '-test.parallel=8'],
+            golang.MODULE / 'conformance/client',
+            {
+                'CONFORMANCE_SERVER': mainstay,
+                'CONFORMANCE_CTL': ctl,
+                'CONFORMANCE_FULL': '1' if full else '',
+            },
+        ),
         'ctl_compare': Step(['./ctl_compare.sh', TOOLS / 'etcdctl', ctl, etcd, mainstay]),
-        'wire': Step(['./wire.sh', binaries / 'grpc_test_server', TOOLS / 'interop-client', TOOLS / 'h2spec', mainstay]),
+        'wire': Step(
+            [
+                './wire.sh',
+                binaries / 'grpc_test_server',
+                TOOLS / 'interop-client',
+                TOOLS / 'h2spec',
+                mainstay,
+            ]
+        ),
         'takeover': Step(python('tests.interop.migration', 'single', etcd, binaries)),
-        'differential': Step([TOOLS / 'differential.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay,
-                              '-seed', seed, '-seeds', 100 if full else 1]),
-        'certificates': Step([TOOLS / 'certificates.test', '-test.v', '-seed', seed,
-                              '-driver', binaries / 'certificate_verdicts',
-                              '-chains', 100000 if full else 2500]),
+        'differential': Step(
+            [
+                TOOLS / 'differential.test',
+                '-test.v',
+                '-etcd',
+                etcd,
+                '-mainstay',
+                mainstay,
+                '-seed',
+                seed,
+                '-seeds',
+                100 if full else 1,
+            ]
+        ),
+        'certificates': Step(
+            [
+                TOOLS / 'certificates.test',
+                '-test.v',
+                '-seed',
+                seed,
+                '-driver',
+                binaries / 'certificate_verdicts',
+                '-chains',
+                100000 if full else 2500,
+            ]
+        ),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
-        **{name: Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', fatal_seed])
-           for name, fatal_seed in FATAL_SEEDS.items()},
-        'sockets': Step([TOOLS / 'sockets.test', '-test.v', '-server', mainstay,
-                         *(['-seed', seed, '-duration', '10m'] if full else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s'])]),
-        'backup': Step(python('tests.integration.backup.etcd_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
-        'shadow': Step(python('tests.interop.shadow_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
-        'join': Step(python('tests.integration.operator.join_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
-        'split': Step(python('tests.integration.disk.split_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
-        'console': Step(python('tests.interop.console_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}),
+        **{
+            name: Step(
+                [TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', fatal_seed]
+            )
+            for name, fatal_seed in FATAL_SEEDS.items()
+        },
+        'sockets': Step(
+            [
+                TOOLS / 'sockets.test',
+                '-test.v',
+                '-server',
+                mainstay,
+                *(
+                    ['-seed', seed, '-duration', '10m']
+                    if full
+                    else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s']
+                ),
+            ]
+        ),
+        'backup': Step(
+            python('tests.integration.backup.etcd_test', binaries, '-v'),
+            env={'MAINSTAY_ETCD': etcd},
+        ),
+        'shadow': Step(
+            python('tests.interop.shadow_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}
+        ),
+        'join': Step(
+            python('tests.integration.operator.join_test', binaries, '-v'),
+            env={'MAINSTAY_ETCD': etcd},
+        ),
+        'split': Step(
+            python('tests.integration.disk.split_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}
+        ),
+        'console': Step(
+            python('tests.interop.console_test', binaries, '-v'), env={'MAINSTAY_ETCD': etcd}
+        ),
         'kill': Step([*crash, '-rounds', 500 if full else 20]),
         'transport': Step([binaries / 'transport_etcd_test'], env={'MAINSTAY_ETCD_BIN': TOOLS}),
         'snapshot': Step(['./snapshot.sh', mainstay, TOOLS]),
@@ -73,7 +161,15 @@ def define_steps(binaries, seed, full):
     }
     if full:
         steps |= {
-            'mixed_faults': Step([*mixed, '-rounds', 100, '-flags', '--snapshot-count=500 --snapshot-catchup-entries=100']),
+            'mixed_faults': Step(
+                [
+                    *mixed,
+                    '-rounds',
+                    100,
+                    '-flags',
+                    '--snapshot-count=500 --snapshot-catchup-entries=100',
+                ]
+            ),
             'floods': Step([TOOLS / 'floods.test', '-test.v', '-server', mainstay]),
             'members': Step(['./members.sh', mainstay, TOOLS]),
             'rolling': Step(python('tests.interop.migration', 'rolling', etcd, binaries, 100)),
@@ -90,9 +186,18 @@ def build_go_tools():
 
 def main():
     parser = argparse.ArgumentParser(prog='tools/dev interop', description=__doc__)
-    parser.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
-    parser.add_argument('--full', action='store_true', help='run the long variants and the additional steps')
-    parser.add_argument('--seed', type=int, help='the seed of the random tests (default: derived from the commit)')
+    parser.add_argument(
+        '--bin',
+        metavar='DIR',
+        type=pathlib.Path,
+        help='use these binaries, and do not build build/release',
+    )
+    parser.add_argument(
+        '--full', action='store_true', help='run the long variants and the additional steps'
+    )
+    parser.add_argument(
+        '--seed', type=int, help='the seed of the random tests (default: derived from the commit)'
+    )
     parser.add_argument('steps', metavar='STEP', nargs='*', help='the steps to run (default: all)')
     args = parser.parse_args()
     exit_on_sigterm()

@@ -11,6 +11,7 @@ binaries.
 
 The tests run the commands that are printed in docs/migration/. Exit status 77 means that the test was skipped.
 """
+
 import contextlib
 import http.client
 import itertools
@@ -29,9 +30,27 @@ import threading
 import time
 import unittest
 
-from tests.harness import Cluster, TestCase, check_output, docs, encode, golang, run, set_bin_dir, wait_until
-from tests.harness.member_state import (LAZY_DATABASE, cluster_version, describe, disarm, files, membership,
-                                        revision, write_history)
+from tests.harness import (
+    Cluster,
+    TestCase,
+    check_output,
+    docs,
+    encode,
+    golang,
+    run,
+    set_bin_dir,
+    wait_until,
+)
+from tests.harness.member_state import (
+    LAZY_DATABASE,
+    cluster_version,
+    describe,
+    disarm,
+    files,
+    membership,
+    revision,
+    write_history,
+)
 
 
 def passed(what):
@@ -53,9 +72,21 @@ def etcd_members(size, *flags):
 def documented(name, member, may_fail=False, **variables):
     """Runs the commands that follow `<!-- run: name -->` in docs/migration/."""
     commands = docs.marked_commands('migration', name)
-    names = {'PATH': f'{BIN}:{os.environ["PATH"]}', 'DATA': member.dir, 'WAL': member.wal, 'VERSION': VERSION,
-             'ETCDCTL_ENDPOINTS': f'127.0.0.1:{member.port}', **variables}
-    done = subprocess.run(['bash', '-eu', '-c', commands], env=names, cwd=member.cluster.work, capture_output=True, text=True)
+    names = {
+        'PATH': f'{BIN}:{os.environ["PATH"]}',
+        'DATA': member.dir,
+        'WAL': member.wal,
+        'VERSION': VERSION,
+        'ETCDCTL_ENDPOINTS': f'127.0.0.1:{member.port}',
+        **variables,
+    }
+    done = subprocess.run(
+        ['bash', '-eu', '-c', commands],
+        env=names,
+        cwd=member.cluster.work,
+        capture_output=True,
+        text=True,
+    )
     assert may_fail or done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -73,14 +104,21 @@ def swap(member, *flags):
 def etcd_refuses(member, text, *flags):
     member.binary = ETCD
     member.launch(*flags)
-    assert not member.wait_ready() and member.process.returncode != 0 and text in member.log(), member.log()
+    assert not member.wait_ready() and member.process.returncode != 0 and text in member.log(), (
+        member.log()
+    )
     member.binary = MAINSTAY
 
 
 def watch_events(member):
     """Returns the events that a watch gets if it resumes right after the compacted revision."""
     start = int(member.call('maintenance/hashkv', {})['compact_revision']) + 1
-    request = {'key': encode('\0'), 'range_end': encode('\0'), 'start_revision': start, 'prev_kv': True}
+    request = {
+        'key': encode('\0'),
+        'range_end': encode('\0'),
+        'start_revision': start,
+        'prev_kv': True,
+    }
     events, last = [], revision(member)
     with contextlib.closing(member.begin_call('watch', {'create_request': request})) as connection:
         stream = connection.getresponse()
@@ -122,8 +160,10 @@ def there_and_back(own_wal_dir):
         documented('clean up after export', member)
         member.start(*flags)
         same(describe(member), state)
-    passed(f'takeover, export and takeover again after kill -9{" with --wal-dir" * own_wal_dir}; '
-           'neither binary opens a directory that the other one owns')
+    passed(
+        f'takeover, export and takeover again after kill -9{" with --wal-dir" * own_wal_dir}; '
+        'neither binary opens a directory that the other one owns'
+    )
 
 
 def killed_after_first_write():
@@ -148,14 +188,19 @@ def put_v2(member):
 
 def v2_data():
     with etcd_members(1) as [member]:
-        for flags in [], ['--snapshot-count=1']:  # The key is first in the WAL, and then in a snapshot.
+        for flags in (
+            [],
+            ['--snapshot-count=1'],
+        ):  # The key is first in the WAL, and then in a snapshot.
             member.binary = ETCD
             member.start('--enable-v2', *flags)
             put_v2(member)
             member.put({key: '1' for key in 'abcd'})
             member.stop()
             before, member.binary = files(member.dir), MAINSTAY
-            assert 'it holds v2 data, such as the key /1/old' in member.startup_error(), member.log()
+            assert 'it holds v2 data, such as the key /1/old' in member.startup_error(), (
+                member.log()
+            )
             same(files(member.dir), before)
     passed('v2 data is refused')
 
@@ -165,7 +210,9 @@ def restored(etcdutl):
         old.start()
         written = old.put({'a': '1'})
         documented('before', old)
-        check_output(etcdutl, 'snapshot', 'restore', old.cluster.work / 'before.db', *new.identity_flags())
+        check_output(
+            etcdutl, 'snapshot', 'restore', old.cluster.work / 'before.db', *new.identity_flags()
+        )
         swap(new)
         same(new.contents(), written)
     passed('a directory that etcdutl restored')
@@ -185,7 +232,13 @@ def restored_beside_etcd(etcdutl):
         for member in ours, theirs:
             member.kill()
             shutil.rmtree(member.dir)
-            check_output(etcdutl, 'snapshot', 'restore', ours.cluster.work / 'before.db', *member.identity_flags())
+            check_output(
+                etcdutl,
+                'snapshot',
+                'restore',
+                ours.cluster.work / 'before.db',
+                *member.identity_flags(),
+            )
         ours.binary = MAINSTAY
         theirs.launch()
         ours.start()
@@ -199,7 +252,9 @@ def restored_beside_etcd(etcdutl):
         left_out.kill()
         theirs.start()
         same(ours.contents(), written)
-    passed('a restored member forms a quorum with a restored etcd, and refuses an etcd that was left out')
+    passed(
+        'a restored member forms a quorum with a restored etcd, and refuses an etcd that was left out'
+    )
 
 
 def single():
@@ -219,7 +274,12 @@ class Writers:
     """Threads that call write(n) for n = 0, 1, ... at `rate` calls per second. They catch up if they fall behind."""
 
     def __init__(self, count, rate, write):
-        self.done, self.errors, self.stopping, self.began = [], [], threading.Event(), time.monotonic()
+        self.done, self.errors, self.stopping, self.began = (
+            [],
+            [],
+            threading.Event(),
+            time.monotonic(),
+        )
         numbers = itertools.count()
 
         def run():
@@ -231,13 +291,16 @@ class Writers:
                         self.done.append(n)
             except Exception as error:
                 self.errors.append(error)
+
         self.threads = [threading.Thread(target=run, daemon=True) for _ in range(count)]
         for thread in self.threads:
             thread.start()
 
     def advance(self, count):
         goal = len(self.done) + count
-        wait_until(lambda: len(self.done) >= goal or self.errors, lambda: 'the writes make no progress')
+        wait_until(
+            lambda: len(self.done) >= goal or self.errors, lambda: 'the writes make no progress'
+        )
         same(self.errors, [])
 
     def stop(self):
@@ -255,14 +318,24 @@ class RetryingClient(threading.local):
 
     It uses raw sockets because http.client is too slow for the required rate.
     """
+
     ATTEMPTS, TIMEOUT_S = 6, 3
 
     def __init__(self, members, retries):
-        self.members, self.retries, self.at, self.socket = members, retries, random.randrange(len(members)), None
+        self.members, self.retries, self.at, self.socket = (
+            members,
+            retries,
+            random.randrange(len(members)),
+            None,
+        )
 
     def attempt(self, body):
-        self.socket = self.socket or socket.create_connection(('127.0.0.1', self.members[self.at].port), self.TIMEOUT_S)
-        self.socket.sendall(f'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}'.encode())
+        self.socket = self.socket or socket.create_connection(
+            ('127.0.0.1', self.members[self.at].port), self.TIMEOUT_S
+        )
+        self.socket.sendall(
+            f'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}'.encode()
+        )
         response = b''
         while not response.rstrip().endswith((b'}', b'\r\n0')) and (more := self.socket.recv(4096)):
             response += more
@@ -281,18 +354,25 @@ class RetryingClient(threading.local):
 
 def make_leader(member):
     def attempt():
-        for leader in filter(lambda m: m is not member and m.process.poll() is None and m.is_leader(), member.cluster.members):
+        for leader in filter(
+            lambda m: m is not member and m.process.poll() is None and m.is_leader(),
+            member.cluster.members,
+        ):
             try:
                 leader.call('maintenance/transfer-leadership', {'targetID': membership(member)[1]})
             except AssertionError as error:  # An election happened in the meantime.
                 assert 'not leader' in str(error), error
         return member.is_leader()
+
     wait_until(attempt, member.log)
 
 
 def assert_equal_hashes(members):
     last = max(revision(member) for member in members)
-    same(len({member.call('maintenance/hashkv', {'revision': last})['hash'] for member in members}), 1)
+    same(
+        len({member.call('maintenance/hashkv', {'revision': last})['hash'] for member in members}),
+        1,
+    )
 
 
 def roll(rate):
@@ -300,7 +380,12 @@ def roll(rate):
         for member in members:
             member.launch()
         assert all(member.wait_ready() for member in members)
-        wait_until(lambda: all(cluster_version(member) == VERSION and revision(member) for member in members), members[0].log)
+        wait_until(
+            lambda: all(
+                cluster_version(member) == VERSION and revision(member) for member in members
+            ),
+            members[0].log,
+        )
         documented('before', members[0])
         before, retries = [membership(member) for member in members], []
         writers = Writers(96, rate, RetryingClient(members, retries).put)
@@ -312,22 +397,29 @@ def roll(rate):
                 documented('check etcd', member)
             else:
                 # The exit status also reflects other findings, such as a slow disk.
-                wait_until(lambda: '3 of 3 voters healthy' in documented('check', member, may_fail=True), member.log)
+                wait_until(
+                    lambda: '3 of 3 voters healthy' in documented('check', member, may_fail=True),
+                    member.log,
+                )
         writers.advance(6 * rate)
         reached = writers.stop()
         assert_equal_hashes(members)
         same(members[0].contents(), {f'k{n}': str(n) for n in writers.done})
         same([membership(member) for member in members], before)
         same({cluster_version(member) for member in members}, {VERSION})
-    passed(f'three members migrated and rolled back: {len(writers.done)} puts, {reached:.0f} per second, '
-           f'{len(set(retries))} retried, none failed')
+    passed(
+        f'three members migrated and rolled back: {len(writers.done)} puts, {reached:.0f} per second, '
+        f'{len(set(retries))} retried, none failed'
+    )
 
 
 def snapshots_in_a_mixed_cluster():
     """Also covers the v2 request with which a 3.5 member announces itself to a Mainstay leader."""
     flags = ['--snapshot-count=20']
     ours = ['--snapshot-catchup-entries=5']
-    theirs = ['--experimental-snapshot-catchup-entries=5', '--enable-v2'] if VERSION == '3.5' else ours
+    theirs = (
+        ['--experimental-snapshot-catchup-entries=5', '--enable-v2'] if VERSION == '3.5' else ours
+    )
     with etcd_members(3, *flags) as members:
         for member in members:
             member.launch(*theirs)
@@ -337,6 +429,7 @@ def snapshots_in_a_mixed_cluster():
         mainstay.stop()
         swap(mainstay, *ours)
         for leader, behind, own in ((mainstay, etcd, theirs), (etcd, mainstay, ours)):
+
             def falls_behind():
                 make_leader(leader)
                 behind.stop()
@@ -347,6 +440,7 @@ def snapshots_in_a_mixed_cluster():
                     make_leader(leader)
                 behind.start(*own)
                 return 'applied snapshot' in behind.log() and leader.is_leader()
+
             wait_until(falls_behind, behind.log)
             behind.kill()
             behind.start(*own)
@@ -371,14 +465,24 @@ def downgrade():
         members[0].cluster.start()
         written = members[0].put({'a': '1'})
         wait_until(lambda: cluster_version(members[0]) == '3.7', members[0].log)
-        if VERSION == '3.5':  # The first step, from 3.7 to 3.6, is an export while all members are stopped.
+        if (
+            VERSION == '3.5'
+        ):  # The first step, from 3.7 to 3.6, is an export while all members are stopped.
             for member in members:
                 member.kill()
             for member in members:
                 old, member.dir = member.dir, member.dir.with_suffix('.lower')
                 member.wal = member.dir / 'member/wal'
-                check_output('mainstayutl', 'export', '--data-dir', old, '--output-dir', member.dir, '--storage-version=3.6',
-                             '--whole-cluster')
+                check_output(
+                    'mainstayutl',
+                    'export',
+                    '--data-dir',
+                    old,
+                    '--output-dir',
+                    member.dir,
+                    '--storage-version=3.6',
+                    '--whole-cluster',
+                )
             members[0].cluster.start()
         documented('downgrade', members[0])
         for member in members:
@@ -393,19 +497,52 @@ def downgrade():
 def mutual_tls():
     with tempfile.TemporaryDirectory() as directory:
         ca, own = f'{directory}/ca', f'{directory}/peer'
-        signed = ['-CA', ca + '.crt', '-CAkey', ca + '.key', '-addext', 'subjectAltName=IP:127.0.0.1',
-                  '-addext', 'basicConstraints=CA:FALSE']
+        signed = [
+            '-CA',
+            ca + '.crt',
+            '-CAkey',
+            ca + '.key',
+            '-addext',
+            'subjectAltName=IP:127.0.0.1',
+            '-addext',
+            'basicConstraints=CA:FALSE',
+        ]
         for path, more in ((ca, []), (own, signed)):
-            subprocess.run(['openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-noenc', '-subj', '/CN=' + os.path.basename(path),
-                            '-keyout', path + '.key', '-out', path + '.crt', *more], check=True, capture_output=True)
-        with etcd_members(3, '--peer-client-cert-auth', f'--peer-trusted-ca-file={ca}.crt', f'--peer-cert-file={own}.crt',
-                          f'--peer-key-file={own}.key') as members:
+            subprocess.run(
+                [
+                    'openssl',
+                    'req',
+                    '-x509',
+                    '-newkey',
+                    'rsa:2048',
+                    '-noenc',
+                    '-subj',
+                    '/CN=' + os.path.basename(path),
+                    '-keyout',
+                    path + '.key',
+                    '-out',
+                    path + '.crt',
+                    *more,
+                ],
+                check=True,
+                capture_output=True,
+            )
+        with etcd_members(
+            3,
+            '--peer-client-cert-auth',
+            f'--peer-trusted-ca-file={ca}.crt',
+            f'--peer-cert-file={own}.crt',
+            f'--peer-key-file={own}.key',
+        ) as members:
             for member in members:
                 member.peer_url = member.peer_url.replace('http:', 'https:')
             for member in members:
                 member.launch()
             assert all(member.wait_ready() for member in members)
-            wait_until(lambda: all(cluster_version(member) == VERSION for member in members), members[0].log)
+            wait_until(
+                lambda: all(cluster_version(member) == VERSION for member in members),
+                members[0].log,
+            )
             written = {}
             for step, member in enumerate(members * 2):
                 member.kill()
@@ -425,19 +562,23 @@ def rolling(rate='1000'):
 
 def assert_joins_are_refused(old, reason):
     """Tries both ways to join the cluster of the etcd member `old`. Checks that Mainstay logs `reason`, and that etcd keeps serving."""
+
     def assert_refused(*flags):
         new.launch(*flags)
         new.expect_log(reason)
         new.kill()
 
     with Cluster(1) as other:
-        new, = other.members
+        (new,) = other.members
         new.name = 'new'
         written = old.put({'before': '1'})
         assert_refused('--initial-cluster=', '--join', f'http://{old.address}')
         same(len(old.call('cluster/member/list', {})['members']), 1)
         old.call('cluster/member/add', {'peerURLs': [new.peer_url], 'isLearner': True})
-        assert_refused('--initial-cluster-state=existing', f'--initial-cluster={old.name}={old.peer_url},{new.name}={new.peer_url}')
+        assert_refused(
+            '--initial-cluster-state=existing',
+            f'--initial-cluster={old.name}={old.peer_url},{new.name}={new.peer_url}',
+        )
         written |= old.put({'after': '2'})
         same(old.contents(), written)
     passed('Mainstay joins neither with --join nor after member add, and etcd keeps serving')
@@ -453,6 +594,7 @@ def refused():
 
 class NewerEtcd(TestCase):
     """Mainstay refuses a cluster at version 3.8, and advises a downgrade. A takeover and a restore then work."""
+
     ADVICE = 'etcdctl downgrade enable 3.7'
     cluster_flags = ('--heartbeat-interval=50', '--election-timeout=500')
 
@@ -463,7 +605,9 @@ class NewerEtcd(TestCase):
             member.launch()
         for member in self.sources:
             self.assertTrue(member.wait_ready(), member.log())
-            wait_until(lambda: member.version()['etcdcluster'] not in ('not_decided', '3.0.0'), member.log)
+            wait_until(
+                lambda: member.version()['etcdcluster'] not in ('not_decided', '3.0.0'), member.log
+            )
         self.await_storage_version('3.8.0')
         return self.sources[0]
 
@@ -472,7 +616,9 @@ class NewerEtcd(TestCase):
             wait_until(lambda: member.version()['storage'] == version, member.log)
 
     def downgrade(self):
-        documented('downgrade etcd', self.sources[0], PATH=f'{golang.build_etcd()}:{os.environ["PATH"]}')
+        documented(
+            'downgrade etcd', self.sources[0], PATH=f'{golang.build_etcd()}:{os.environ["PATH"]}'
+        )
         self.await_storage_version('3.7.0')
 
     def test_join(self):
@@ -521,9 +667,18 @@ def fixture():
         shutil.copytree(member.dir, kept / member.name, ignore=shutil.ignore_patterns('*.tmp'))
         member.start()
         (kept / 'state.json').write_text(json.dumps(describe(member)))
-        for path in (*kept.rglob('*.wal'), *kept.rglob('db')):  # Drops most of the zeros that etcd preallocates.
-            os.truncate(path, min(path.stat().st_size, (len(path.read_bytes().rstrip(b'\0')) // 4096 + 2) * 4096))
-        subprocess.run(['tar', '-czf', BIN / f'etcd-{VERSION}.tar.gz', '-C', kept, member.name, 'state.json'], check=True)
+        for path in (
+            *kept.rglob('*.wal'),
+            *kept.rglob('db'),
+        ):  # Drops most of the zeros that etcd preallocates.
+            os.truncate(
+                path,
+                min(path.stat().st_size, (len(path.read_bytes().rstrip(b'\0')) // 4096 + 2) * 4096),
+            )
+        subprocess.run(
+            ['tar', '-czf', BIN / f'etcd-{VERSION}.tar.gz', '-C', kept, member.name, 'state.json'],
+            check=True,
+        )
 
 
 PARTS = {part.__name__: part for part in (single, rolling, refused, newer, fixture)}
@@ -535,5 +690,7 @@ set_bin_dir(BIN)
 if not ETCD.is_file():
     print(f"skipped: no binary '{sys.argv[2]}'")
     sys.exit(77)
-VERSION = re.search(r'Version: (\d+\.\d+)', subprocess.check_output([ETCD, '--version'], text=True))[1]
+VERSION = re.search(
+    r'Version: (\d+\.\d+)', subprocess.check_output([ETCD, '--version'], text=True)
+)[1]
 PARTS[sys.argv[1]](*sys.argv[4:])

@@ -2,6 +2,7 @@
 
 Tests a shadow beside three members of etcd 3.5, 3.6 or 3.7 with authentication. It needs user namespaces, and etcdutl beside etcd.
 """
+
 import base64
 import concurrent.futures
 import contextlib
@@ -10,7 +11,17 @@ import os
 import pathlib
 import threading
 
-from tests.harness import Member, TestCase, binary, check_output, encode, main, paused, start_together, wait_until
+from tests.harness import (
+    Member,
+    TestCase,
+    binary,
+    check_output,
+    encode,
+    main,
+    paused,
+    start_together,
+    wait_until,
+)
 from tests.harness.backups import BackupCluster, moment
 from tests.harness.member_state import cluster_version, files, revision
 
@@ -27,10 +38,20 @@ class ShadowTest(TestCase):
         self.c = c = self.enterContext(BackupCluster(3))
         self.voters, self.etcd, self.shadow = list(c.members), c.members[0], Member(c, 'shadow')
         (c.work / 'credentials').write_text('root:secret')
-        self.shadow.flags += [*c.flags, f'--shadow=http://{self.etcd.address}', '--join-credentials-file', c.work / 'credentials',
-                              '--compact-hash-check-time=1s']
+        self.shadow.flags += [
+            *c.flags,
+            f'--shadow=http://{self.etcd.address}',
+            '--join-credentials-file',
+            c.work / 'credentials',
+            '--compact-hash-check-time=1s',
+        ]
         # A long election timeout keeps the leader in place on a loaded machine.
-        c.flags = ['--unsafe-no-fsync', '--bcrypt-cost=4', '--strict-reconfig-check=false', '--election-timeout=3000']
+        c.flags = [
+            '--unsafe-no-fsync',
+            '--bcrypt-cost=4',
+            '--strict-reconfig-check=false',
+            '--election-timeout=3000',
+        ]
         for voter in self.voters:
             voter.binary = ETCD
         prefix = 'experimental-' if 'Version: 3.5' in check_output(ETCD, '--version') else ''
@@ -67,10 +88,12 @@ class ShadowTest(TestCase):
 
     def expect_equal(self):
         """Compacts until the shadow has compared a revision from after this call."""
+
         def compared():
             self.compact()
             self.assertEqual(self.shadow.metric('mainstay_shadow_verdict'), 1, self.shadow.log())
             return self.verdict()['last_equal_revision'] > goal
+
         goal = revision(self.etcd)
         wait_until(compared, self.shadow.log, interval=0.3)
 
@@ -80,11 +103,18 @@ class ShadowTest(TestCase):
     @contextlib.contextmanager
     def load(self, may_retry=False):
         """Writes, deletes and reads through all voters. Yields a function that waits for more such requests."""
+
         def run():
             while not stop.wait(0.01):
                 n = len(done)
-                for path, key in ('kv/put', n % 50), ('kv/deleterange', n * 7 % 50), ('kv/range', 0):
-                    request = {'key': encode(f'load/{key}')} | ({'value': encode(str(n))} if path == 'kv/put' else {})
+                for path, key in (
+                    ('kv/put', n % 50),
+                    ('kv/deleterange', n * 7 % 50),
+                    ('kv/range', 0),
+                ):
+                    request = {'key': encode(f'load/{key}')} | (
+                        {'value': encode(str(n))} if path == 'kv/put' else {}
+                    )
                     status, body = self.voters[n % 3].post(path, request)
                     assert status == 200 or may_retry, body
                 done.append(n)
@@ -92,6 +122,7 @@ class ShadowTest(TestCase):
         def advance():
             goal = len(done) + 100
             wait_until(lambda: len(done) > goal or job.done(), self.c.logs)
+
         stop, done = threading.Event(), []
         with concurrent.futures.ThreadPoolExecutor() as pool:
             job = pool.submit(run)
@@ -105,12 +136,18 @@ class ShadowTest(TestCase):
         since = self.verdict()['first_equal_time']
         with self.load(may_retry=True):  # etcd drops requests while it changes its leader.
             for voter in self.voters[:2]:
-                self.leader().call('maintenance/transfer-leadership', {'targetID': member_id(voter)})
+                self.leader().call(
+                    'maintenance/transfer-leadership', {'targetID': member_id(voter)}
+                )
                 self.expect_equal()
         with self.load() as advance:
             with paused(self.shadow):
-                self.etcd.put({f'large{i}': 'v' * 1_000_000 for i in range(12)})  # These fill the sockets' buffers.
-                self.etcd.call('kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')})
+                self.etcd.put(
+                    {f'large{i}': 'v' * 1_000_000 for i in range(12)}
+                )  # These fill the sockets' buffers.
+                self.etcd.call(
+                    'kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')}
+                )
                 advance()
             self.expect_equal()
             self.shadow.kill()
@@ -126,12 +163,16 @@ class ShadowTest(TestCase):
         small = self.c.close_later(Member(self.c, 'small'))
         small.dir.mkdir()
         small.flags, small.binary = self.shadow.flags, self.c.work / 'on-small-disk'
-        small.binary.write_text('#!/usr/bin/env -S unshare --map-root-user --mount sh -e\n'
-                                f'mount -t tmpfs -o size=80m,mode=700 small {small.dir}\nexec {binary("mainstay")} "$@"\n')
+        small.binary.write_text(
+            '#!/usr/bin/env -S unshare --map-root-user --mount sh -e\n'
+            f'mount -t tmpfs -o size=80m,mode=700 small {small.dir}\nexec {binary("mainstay")} "$@"\n'
+        )
         small.binary.chmod(0o755)
         small.start()
         with self.load() as advance:
-            self.etcd.put({f'large{i}': base64.b64encode(os.urandom(750_000)).decode() for i in range(100)})
+            self.etcd.put(
+                {f'large{i}': base64.b64encode(os.urandom(750_000)).decode() for i in range(100)}
+            )
             small.expect_log('the disk is full')
             advance()
         self.assertNotIn('alarms', self.etcd.call('maintenance/alarm', {}))
@@ -143,9 +184,21 @@ class ShadowTest(TestCase):
         self.start_shadow('--quota-backend-bytes=1000')
         self.etcd.put({f'k{i}': 'v' * 5000 for i in range(3)})
         index = self.etcd.call('maintenance/status', {})['raftIndex']
-        for command in 'put k v', 'del old', 'compaction 2', 'lease grant 9', 'role add r', 'quota set k --keys=1', 'member remove m3':
-            self.assertIn('not supported for learner', self.shadow.ctl_error(ROOT_USER, *command.split()))
-        self.assertIn('authentication failed', self.shadow.ctl_error('--user=root:wrong', 'get', 'old'))
+        for command in (
+            'put k v',
+            'del old',
+            'compaction 2',
+            'lease grant 9',
+            'role add r',
+            'quota set k --keys=1',
+            'member remove m3',
+        ):
+            self.assertIn(
+                'not supported for learner', self.shadow.ctl_error(ROOT_USER, *command.split())
+            )
+        self.assertIn(
+            'authentication failed', self.shadow.ctl_error('--user=root:wrong', 'get', 'old')
+        )
         self.assertIn('user name is empty', self.shadow.ctl_error('get', 'old'))
         self.assertEqual(self.etcd.call('maintenance/status', {})['raftIndex'], index)
         self.assertNotIn('alarms', self.etcd.call('maintenance/alarm', {}))
@@ -165,8 +218,15 @@ class ShadowTest(TestCase):
             self.shadow.contents()
             at = moment()
             self.etcd.put({'/app/config': 'bad'})
-            return self.shadow.try_ctl(ROOT_USER, 'get', '/app/config', '--at', at).stdout == '/app/config\ngood\n' and at
-        at = wait_until(write_with_known_time, self.shadow.log)  # A starved shadow records no times.
+            return (
+                self.shadow.try_ctl(ROOT_USER, 'get', '/app/config', '--at', at).stdout
+                == '/app/config\ngood\n'
+                and at
+            )
+
+        at = wait_until(
+            write_with_known_time, self.shadow.log
+        )  # A starved shadow records no times.
         self.assertIn('root', self.ctl('history', '/app/config'))
         self.assertIn('/app/', self.ctl('du'))
         self.ctl('revert', '/app/config', '--at', at, '--yes')
@@ -174,21 +234,31 @@ class ShadowTest(TestCase):
         self.etcd.ctl(ROOT_USER, 'del', '/app/config')
         self.compact()
         self.c.wait_until_archived(self.shadow)
-        self.assertEqual(self.ctl('get', '/app/config', '--at', at), '/app/config\ngood\n')  # This comes from the backups.
+        self.assertEqual(
+            self.ctl('get', '/app/config', '--at', at), '/app/config\ngood\n'
+        )  # This comes from the backups.
         self.ctl('undelete', '/app/config', '--yes', '--scratch-dir', self.c.work)
         self.assertEqual(self.etcd.contents()['/app/config'], 'good')
 
         expected = self.c.wait_until_archived(self.shadow)
         self.etcd.ctl(ROOT_USER, 'member', 'remove', 'shadow')
         wait_until(lambda: not self.shadow.is_running(), self.shadow.log)
-        restored, = self.cluster(1).members
+        (restored,) = self.cluster(1).members
         self.c.utl('snapshot', 'unpack', self.c.url, self.c.work / 'unpacked.db')
-        check_output(ETCD.with_name('etcdutl'), 'snapshot', 'restore', self.c.work / 'unpacked.db', *restored.identity_flags())
+        check_output(
+            ETCD.with_name('etcdutl'),
+            'snapshot',
+            'restore',
+            self.c.work / 'unpacked.db',
+            *restored.identity_flags(),
+        )
         restored.binary = ETCD
         restored.start()
         restored.log_in()
         found = restored.call('maintenance/hashkv', {})
-        self.assertEqual((revision(restored), int(found['compact_revision']), found['hash']), expected)
+        self.assertEqual(
+            (revision(restored), int(found['compact_revision']), found['hash']), expected
+        )
 
     def test_a_planted_difference_is_reported_and_stays_out_of_etcd(self):
         self.c.wait_until_archived(self.shadow)
@@ -204,22 +274,35 @@ class ShadowTest(TestCase):
         self.assertEqual(self.c.utl('snapshot', 'get', evidence, 'old'), self.ctl('get', 'old'))
         self.shadow.stop()
         self.start_shadow()
-        self.assertRegex(self.status(), 'FAILURE +shadow +first differed from etcd between revisions 2 and 2')
+        self.assertRegex(
+            self.status(), 'FAILURE +shadow +first differed from etcd between revisions 2 and 2'
+        )
         self.etcd.put({'old': 'new'})
-        self.assertIn('has differed', self.shadow.try_ctl(ROOT_USER, 'revert', 'old', '--at=2', '--yes').stderr)
+        self.assertIn(
+            'has differed',
+            self.shadow.try_ctl(ROOT_USER, 'revert', 'old', '--at=2', '--yes').stderr,
+        )
         self.assertEqual(self.etcd.contents(), {'old': 'new'})
         self.c.wait_until_archived(self.shadow)
-        self.assertIn('differed from etcd', self.c.attempt('snapshot', 'unpack', self.c.url, self.c.work / 'marked.db').stderr)
+        self.assertIn(
+            'differed from etcd',
+            self.c.attempt('snapshot', 'unpack', self.c.url, self.c.work / 'marked.db').stderr,
+        )
 
     def test_a_promoted_shadow_votes_but_does_not_lead(self):
         target = member_id(self.shadow)
         self.leader().call('cluster/member/promote', {'ID': target})
         self.shadow.expect_log('was promoted')
         self.assertRegex(self.status(), 'FAILURE +shadow +shadow was promoted')
-        self.assertIn('not supported for learner', self.shadow.ctl_error(ROOT_USER, 'put', 'k', 'v'))
+        self.assertIn(
+            'not supported for learner', self.shadow.ctl_error(ROOT_USER, 'put', 'k', 'v')
+        )
         term = int(self.etcd.call('maintenance/status', {})['raftTerm'])
         self.leader().begin_call('maintenance/transfer-leadership', {'targetID': target})
-        wait_until(lambda: int(self.leader().call('maintenance/status', {})['raftTerm']) >= term + 2, self.c.logs)
+        wait_until(
+            lambda: int(self.leader().call('maintenance/status', {})['raftTerm']) >= term + 2,
+            self.c.logs,
+        )
         self.voters[2].stop()
         self.etcd.put({'k': 'needs the vote of the shadow'})
 

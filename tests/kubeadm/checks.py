@@ -1,10 +1,11 @@
 """Remembers what a cluster must contain, and checks it after each step of its life cycle."""
+
 import base64
 import json
 import secrets
 
-from tests.kubeadm.cluster import STACKED, substitute
 from tests.harness.docs import section_blocks
+from tests.kubeadm.cluster import STACKED, substitute
 from tests.kubeadm.nodes import eventually, require
 
 NAMESPACE = 'records'
@@ -17,13 +18,19 @@ class Split(AssertionError):
 
 def runs_mainstay(node):
     """Returns whether the node's member is Mainstay. Raises CommandFailed if no member responds."""
-    versions = node.sh('curl -fsm 30 http://127.0.0.1:2381/metrics | grep -E "^(etcd_server_version|mainstay_build_info)"')
+    versions = node.sh(
+        'curl -fsm 30 http://127.0.0.1:2381/metrics | grep -E "^(etcd_server_version|mainstay_build_info)"'
+    )
     return 'mainstay_build_info' in versions
 
 
 def _pod(image, command):
     container = {'name': 'main', 'image': image, 'command': ['sh', '-c', command]}
-    return {'containers': [container], 'automountServiceAccountToken': False, 'terminationGracePeriodSeconds': 0}
+    return {
+        'containers': [container],
+        'automountServiceAccountToken': False,
+        'terminationGracePeriodSeconds': 0,
+    }
 
 
 class Checks:
@@ -45,23 +52,40 @@ class Checks:
     def create_workload(self):
         """Creates the namespace of the records, and the workload."""
         labels = {'app': 'workload'}
-        template = {'metadata': {'labels': labels}, 'spec': _pod(self.cluster.pause_image, 'exec sleep 400d')}
+        template = {
+            'metadata': {'labels': labels},
+            'spec': _pod(self.cluster.pause_image, 'exec sleep 400d'),
+        }
         self._apply({'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': NAMESPACE}})
-        self._apply({'apiVersion': 'apps/v1', 'kind': 'DaemonSet', 'metadata': {'name': 'workload'},
-                     'spec': {'selector': {'matchLabels': labels}, 'template': template}})
+        self._apply(
+            {
+                'apiVersion': 'apps/v1',
+                'kind': 'DaemonSet',
+                'metadata': {'name': 'workload'},
+                'spec': {'selector': {'matchLabels': labels}, 'template': template},
+            }
+        )
 
     def _apply(self, resource):
-        eventually(lambda: self.cluster.joined[0].kubectl('apply --server-side --validate=false -f -', json.dumps(resource)))
+        eventually(
+            lambda: self.cluster.joined[0].kubectl(
+                'apply --server-side --validate=false -f -', json.dumps(resource)
+            )
+        )
 
     def write_record(self, node):
         """Creates a record through the node's API server, and returns its name. Waits until that succeeds."""
+
         def create():
             # An attempt that timed out may still take effect, so each one has a new name.
             name, content = f'record-{secrets.token_hex(6)}', secrets.token_hex(32)
-            version = node.kubectl(f'-n {NAMESPACE} create configmap {name} --from-literal content={content} '
-                                   '-o jsonpath={.metadata.resourceVersion}')
+            version = node.kubectl(
+                f'-n {NAMESPACE} create configmap {name} --from-literal content={content} '
+                '-o jsonpath={.metadata.resourceVersion}'
+            )
             self.records[name] = (content, int(version))
             return name
+
         return eventually(create)
 
     def stored_records(self, node):
@@ -73,13 +97,25 @@ class Checks:
         """Waits until the node's member serves a read. Its first response must contain every record, unchanged."""
         stored = eventually(lambda: self.stored_records(node))
         if self.records and not stored:
-            holders = [other.name for other in self.cluster.others(node) if eventually(lambda: self.stored_records(other))]
+            holders = [
+                other.name
+                for other in self.cluster.others(node)
+                if eventually(lambda: self.stored_records(other))
+            ]
             assert holders, 'no member has any record'
-            raise Split(f'{node.name} serves a store without any record, while {" and ".join(holders)} serve the records')
+            raise Split(
+                f'{node.name} serves a store without any record, while {" and ".join(holders)} serve the records'
+            )
         for name, (content, version) in self.records.items():
-            assert name in stored, f'the member on {node.name} has lost {name}, of revision {version}'
-            assert content.encode() in base64.b64decode(stored[name]['value']), f'{name} has changed on {node.name}'
-            assert stored[name]['mod_revision'] == version, f'{name} has another revision on {node.name}'
+            assert name in stored, (
+                f'the member on {node.name} has lost {name}, of revision {version}'
+            )
+            assert content.encode() in base64.b64decode(stored[name]['value']), (
+                f'{name} has changed on {node.name}'
+            )
+            assert stored[name]['mod_revision'] == version, (
+                f'{name} has another revision on {node.name}'
+            )
 
     def check_all(self):
         """Checks the members, the API servers, the controllers and the workload."""
@@ -99,54 +135,100 @@ class Checks:
         listed = eventually(lambda: node.ctl('member list'))
         header = listed['header']
         self.cluster_id = self.cluster_id or header['cluster_id']
-        assert header['cluster_id'] == self.cluster_id, f'the member on {node.name} has another cluster ID'
-        assert header['member_id'] == self.member_ids.setdefault(node.name, header['member_id']), f'{node.name} has a new member ID'
-        members = sorted((member.get('name'), member.get('isLearner', False)) for member in listed['members'])
-        expected = [(other.name, False) for other in self.cluster.joined] + [(name, True) for name in self.learners]
+        assert header['cluster_id'] == self.cluster_id, (
+            f'the member on {node.name} has another cluster ID'
+        )
+        assert header['member_id'] == self.member_ids.setdefault(node.name, header['member_id']), (
+            f'{node.name} has a new member ID'
+        )
+        members = sorted(
+            (member.get('name'), member.get('isLearner', False)) for member in listed['members']
+        )
+        expected = [(other.name, False) for other in self.cluster.joined] + [
+            (name, True) for name in self.learners
+        ]
         assert members == sorted(expected), f'{node.name} lists these members: {members}'
         store = 'mainstay' if eventually(lambda: runs_mainstay(node)) else 'etcd'
         assert store == self.stores[node.name], f'{node.name} runs {store}'
 
     def _check_api_server(self, node):
-        items = json.loads(eventually(lambda: node.kubectl(f'-n {NAMESPACE} get configmaps -o json')))['items']
-        listed = {item['metadata']['name']: (item['data'].get('content'), int(item['metadata']['resourceVersion'])) for item in items}
+        items = json.loads(
+            eventually(lambda: node.kubectl(f'-n {NAMESPACE} get configmaps -o json'))
+        )['items']
+        listed = {
+            item['metadata']['name']: (
+                item['data'].get('content'),
+                int(item['metadata']['resourceVersion']),
+            )
+            for item in items
+        }
         wrong = [name for name, record in self.records.items() if listed.get(name) != record]
-        assert not wrong, f'the API server on {node.name} lacks these records, or returns them changed: {wrong}'
+        assert not wrong, (
+            f'the API server on {node.name} lacks these records, or returns them changed: {wrong}'
+        )
 
     def _check_hashes(self):
         def hashes():
             revision = self.cluster.joined[0].ctl('get /')['header']['revision']
-            replies = [node.ctl(f'endpoint hashkv --rev {revision}')[0]['HashKV'] for node in self.cluster.joined]
+            replies = [
+                node.ctl(f'endpoint hashkv --rev {revision}')[0]['HashKV']
+                for node in self.cluster.joined
+            ]
             # A hash covers the revisions since the last compaction, and the API servers compact at any time.
-            require(len({max(reply['compact_revision'], 0) for reply in replies}) == 1, f'the compactions differ: {replies}')
+            require(
+                len({max(reply['compact_revision'], 0) for reply in replies}) == 1,
+                f'the compactions differ: {replies}',
+            )
             return [reply['hash'] for reply in replies]
+
         found = eventually(hashes)
         assert len(set(found)) == 1, f'the members have different hashes: {found}'
 
     def _check_pods(self):
         first = self.cluster.joined[0]
         names = ' '.join(f'node/{node.name} pod/etcd-{node.name}' for node in self.cluster.joined)
-        eventually(lambda: first.kubectl(f'-n kube-system wait --timeout 20s --for condition=Ready {names}'))
+        eventually(
+            lambda: first.kubectl(
+                f'-n kube-system wait --timeout 20s --for condition=Ready {names}'
+            )
+        )
         # The image of etcd in these tests has no etcdctl.
         if self.stores[first.name] == 'mainstay':
-            status, = section_blocks(STACKED, '5. Check the members')
-            self.wait_for_healthy_voters(first, substitute(status, 'etcd-node1', f'etcd-{first.name}'))
+            (status,) = section_blocks(STACKED, '5. Check the members')
+            self.wait_for_healthy_voters(
+                first, substitute(status, 'etcd-node1', f'etcd-{first.name}')
+            )
 
     def wait_for_healthy_voters(self, node, command='mainstayctl status'):
         """Repeats the status `command` on the node until it reports a healthy voter for each joined node."""
+
         def attempt():
             # The exit status also reflects other findings, such as a slow disk or a missing backup key.
             output, count = node.sh(f'{command.strip()} 2>&1 || true'), len(self.cluster.joined)
             require(f'{count} of {count} voters healthy' in output, output)
+
         eventually(attempt)
 
     def _check_controllers(self):
         """Runs a Job, which needs the controller manager, the scheduler and a kubelet."""
         name = f'job-{secrets.token_hex(6)}'
         pod = _pod(self.cluster.pause_image, 'exit 0') | {'restartPolicy': 'OnFailure'}
-        self._apply({'apiVersion': 'batch/v1', 'kind': 'Job', 'metadata': {'name': name}, 'spec': {'template': {'spec': pod}}})
-        eventually(lambda: self.cluster.joined[0].kubectl(f'wait --timeout 20s --for condition=Complete job/{name}'))
+        self._apply(
+            {
+                'apiVersion': 'batch/v1',
+                'kind': 'Job',
+                'metadata': {'name': name},
+                'spec': {'template': {'spec': pod}},
+            }
+        )
+        eventually(
+            lambda: self.cluster.joined[0].kubectl(
+                f'wait --timeout 20s --for condition=Complete job/{name}'
+            )
+        )
 
     def _check_workload(self, node):
         pids = eventually(lambda: node.sh('pgrep -xf "sleep 400d"').split())
-        assert pids == self.workload_pids.setdefault(node.name, pids), f'the workload on {node.name} was restarted'
+        assert pids == self.workload_pids.setdefault(node.name, pids), (
+            f'the workload on {node.name} was restarted'
+        )

@@ -1,12 +1,13 @@
 """Installs and configures a kubeadm cluster as the documentation says."""
+
 import dataclasses
 import pathlib
 import re
 import shutil
 
 import yaml
-from tests.harness.docs import section_blocks
 
+from tests.harness.docs import section_blocks
 from tests.kubeadm import images
 from tests.kubeadm.nodes import start_nodes
 
@@ -18,13 +19,18 @@ MANIFEST = '/etc/kubernetes/manifests/etcd.yaml'
 PKI = '/etc/kubernetes/pki/etcd'
 
 # The documents of settings.yaml, by their kind.
-TEST_SETTINGS = {document['kind']: document for document in
-                 yaml.safe_load_all(pathlib.Path(__file__).with_name('settings.yaml').read_text())}
+TEST_SETTINGS = {
+    document['kind']: document
+    for document in yaml.safe_load_all(
+        pathlib.Path(__file__).with_name('settings.yaml').read_text()
+    )
+}
 
 
 @dataclasses.dataclass
 class Software:
     """What is installed on the nodes."""
+
     package: pathlib.Path  # The output of tools/package.
     kubernetes: pathlib.Path  # Contains VERSION/bin for each version of Kubernetes.
     etcd: dict  # The binary of etcd for each version of Kubernetes, if a stage needs etcd.
@@ -36,7 +42,11 @@ def merge(base, addition):
         return base | {key: merge(base.get(key), value) for key, value in addition.items()}
     if isinstance(base, list):
         items = {item['name']: item for item in base}
-        return list((items | {item['name']: merge(items.get(item['name']), item) for item in addition}).values())
+        return list(
+            (
+                items | {item['name']: merge(items.get(item['name']), item) for item in addition}
+            ).values()
+        )
     return addition
 
 
@@ -48,7 +58,7 @@ def substitute(text, example, actual):
 
 def published_image():
     """Returns the name under which the documentation publishes the image."""
-    command, = section_blocks(STACKED, '1. Publish the image')
+    (command,) = section_blocks(STACKED, '1. Publish the image')
     return re.search(r'docker://(\S+)', command)[1]
 
 
@@ -62,7 +72,9 @@ class Cluster:
         self.joined = []
         self.join_command = None  # The output of the last command that printed a `kubeadm join`.
         self.pause_image = images.image_names(software.kubernetes, self.version)['pause']
-        self.nodes = start_nodes(work, 3, software.kubernetes, self.pause_image, logs / 'commands.log')
+        self.nodes = start_nodes(
+            work, 3, software.kubernetes, self.pause_image, logs / 'commands.log'
+        )
         for node in self.nodes:
             node.install_kubernetes(self.version)
             self._install_mainstay(node, software.package)
@@ -70,14 +82,20 @@ class Cluster:
         self._prepare_backups_and_patch()
 
     def _install_mainstay(self, node, package):
-        shutil.copytree(package, node.path('/root/build/package'), ignore=shutil.ignore_patterns('*.deb', '*.rpm', '*-debug-*'))
+        shutil.copytree(
+            package,
+            node.path('/root/build/package'),
+            ignore=shutil.ignore_patterns('*.deb', '*.rpm', '*-debug-*'),
+        )
         unpack = section_blocks('operations/install.md', 'Archive')[0]
         import_image = section_blocks('operations/install.md', 'Static pod')[0]
         local_name, name = re.search(r'--base-name (\S+)', import_image)[1], published_image()
         tag = name.rpartition(':')[2]
         node.sh(unpack)
         node.sh(import_image)
-        node.sh(f'ctr -n k8s.io images tag {local_name}:{tag} {name}')  # This stands for a pull of the published image.
+        node.sh(
+            f'ctr -n k8s.io images tag {local_name}:{tag} {name}'
+        )  # This stands for a pull of the published image.
 
     def _import_images(self, software, work):
         layouts = {}
@@ -92,15 +110,17 @@ class Cluster:
                 node.import_image(layout, names)
 
     def _prepare_backups_and_patch(self):
-        create_key, = section_blocks(*BACKUPS)
+        (create_key,) = section_blocks(*BACKUPS)
         self.nodes[0].sh(f'mkdir -p /mnt/backups/mainstay\n{create_key}')
         self.key_file = re.search(r'> (\S+)\)', create_key)[1]
         self._key = self.nodes[0].path(self.key_file).read_text()
-        probe, = section_blocks(STACKED, '3. Lengthen the startup probe', 'yaml')
+        (probe,) = section_blocks(STACKED, '3. Lengthen the startup probe', 'yaml')
         volume = section_blocks(*BACKUPS, 'yaml')[1]
         for node in self.nodes:
             self.copy_backup_key(node)
-            node.path('/etc/kubernetes/patches/etcd.yaml').write_text(yaml.safe_dump(merge(yaml.safe_load(probe), yaml.safe_load(volume))))
+            node.path('/etc/kubernetes/patches/etcd.yaml').write_text(
+                yaml.safe_dump(merge(yaml.safe_load(probe), yaml.safe_load(volume)))
+            )
 
     def copy_backup_key(self, node):
         """Writes the cluster's backup key to the node."""
@@ -113,11 +133,16 @@ class Cluster:
         for kind in ('InitConfiguration', 'ClusterConfiguration', 'KubeletConfiguration'):
             documents[kind] = merge(documents.get(kind), TEST_SETTINGS[kind])
         configuration = documents['ClusterConfiguration']
-        configuration |= {'kubernetesVersion': f'v{self.version}', 'imageRepository': images.REPOSITORY}
+        configuration |= {
+            'kubernetesVersion': f'v{self.version}',
+            'imageRepository': images.REPOSITORY,
+        }
         if self.store == 'etcd':
             del configuration['etcd']
         else:
-            configuration |= merge(configuration, yaml.safe_load(section_blocks(*BACKUPS, 'yaml')[0]))
+            configuration |= merge(
+                configuration, yaml.safe_load(section_blocks(*BACKUPS, 'yaml')[0])
+            )
         first = self.nodes[0]
         first.path('/root/kubeadm.yaml').write_text(yaml.safe_dump_all(documents.values()))
         self.join_command = first.sh(section_blocks(STACKED, '4. Create the cluster')[0])
@@ -125,10 +150,18 @@ class Cluster:
 
     def join(self, node):
         """Runs `kubeadm join` on the node, with the values from `join_command`."""
-        text, = section_blocks(STACKED, '4. Create the cluster', 'yaml')
-        for placeholder, flag in (('TOKEN', 'token'), ('HASH', 'discovery-token-ca-cert-hash'), ('KEY', 'certificate-key')):
-            text = substitute(text, placeholder, '"%s"' % re.search(rf'--{flag} (\S+)', self.join_command)[1])
-        node.path('/root/join.yaml').write_text(yaml.safe_dump(merge(yaml.safe_load(text), TEST_SETTINGS['JoinConfiguration'])))
+        (text,) = section_blocks(STACKED, '4. Create the cluster', 'yaml')
+        for placeholder, flag in (
+            ('TOKEN', 'token'),
+            ('HASH', 'discovery-token-ca-cert-hash'),
+            ('KEY', 'certificate-key'),
+        ):
+            text = substitute(
+                text, placeholder, '"%s"' % re.search(rf'--{flag} (\S+)', self.join_command)[1]
+            )
+        node.path('/root/join.yaml').write_text(
+            yaml.safe_dump(merge(yaml.safe_load(text), TEST_SETTINGS['JoinConfiguration']))
+        )
         node.sh(section_blocks(STACKED, '4. Create the cluster')[1])
         self.joined.append(node)
 

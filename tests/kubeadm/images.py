@@ -1,4 +1,5 @@
 """Makes the images that a real cluster would pull from a registry."""
+
 import pathlib
 import re
 import shutil
@@ -15,15 +16,26 @@ CONTROL_PLANE = ('kube-apiserver', 'kube-controller-manager', 'kube-scheduler')
 
 def image_names(kubernetes, version):
     """Returns the full name of each image that kubeadm `version` uses, by its short name such as "pause"."""
-    names = run_or_exit(kubernetes / version / 'bin/kubeadm', 'config', 'images', 'list', '--kubernetes-version', version,
-                        '--image-repository', REPOSITORY).split()
+    names = run_or_exit(
+        kubernetes / version / 'bin/kubeadm',
+        'config',
+        'images',
+        'list',
+        '--kubernetes-version',
+        version,
+        '--image-repository',
+        REPOSITORY,
+    ).split()
     return {re.search(r'([\w-]+):[^:]+$', name)[1]: name for name in names}
 
 
 def find_or_build_package(directory):
     """Returns a directory with Mainstay's image and archive. If `directory` is None, they are built from the working tree."""
     if directory is None:
-        prepare('packaging Mainstay', lambda: run_or_exit(ROOT / 'tools/package', '--only', 'archive', '--only', 'image'))
+        prepare(
+            'packaging Mainstay',
+            lambda: run_or_exit(ROOT / 'tools/package', '--only', 'archive', '--only', 'image'),
+        )
         return ROOT / 'build/package'
     if not (directory / 'image/index.json').exists():
         sys.exit(f'{directory} is not the output of tools/package')
@@ -62,12 +74,21 @@ def make_kubernetes_image(kubernetes, version, directory):
         (root / 'pause').chmod(0o755)
         _copy_libraries(root, [kubernetes / version / 'bin' / program for program in CONTROL_PLANE])
         root.chmod(0o755)
-        return _pack(root, directory / f'kubernetes-{version}', '--config.entrypoint=/pause',
-                     f'--config.env=PATH=/opt/kube/{version}/bin:/bin')
+        return _pack(
+            root,
+            directory / f'kubernetes-{version}',
+            '--config.entrypoint=/pause',
+            f'--config.env=PATH=/opt/kube/{version}/bin:/bin',
+        )
 
 
 def make_etcd_image(etcd, directory):
     """Makes an image that contains only the static binary `etcd`. Returns its OCI layout."""
     with tempfile.TemporaryDirectory() as root:
         run_or_exit('install', '-D', etcd, f'{root}/usr/local/bin/etcd')
-        return _pack(root, directory / etcd.parent.name, '--config.cmd=etcd', '--config.env=PATH=/usr/local/bin')
+        return _pack(
+            root,
+            directory / etcd.parent.name,
+            '--config.cmd=etcd',
+            '--config.env=PATH=/usr/local/bin',
+        )

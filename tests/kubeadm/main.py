@@ -2,6 +2,7 @@
 
 A stage also runs the stages that it builds on. The logs are in build/kubeadm/logs.
 """
+
 import argparse
 import dataclasses
 import pathlib
@@ -65,7 +66,10 @@ def prepare_software(args, stores):
     if stores != ['mainstay']:
         conda.kubernetes(OLD_KUBERNETES)
         for version, release in (OLD_KUBERNETES, '3.5'), (KUBERNETES, '3.6'):
-            etcd[version] = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
+            etcd[version] = (
+                prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release))
+                / 'etcd'
+            )
     return Software(images.find_or_build_package(args.package), conda.PREFIXES / 'kubernetes', etcd)
 
 
@@ -87,18 +91,29 @@ def run_cluster(software, store, names, results):
                 checks.check_all()
             except Exception as error:
                 results[name] = error
-                print(f'{name:<16}{time.monotonic() - began:5.0f} s  FAILED\n{traceback.format_exc()}The logs are in {logs}.')
+                print(
+                    f'{name:<16}{time.monotonic() - began:5.0f} s  FAILED\n{traceback.format_exc()}The logs are in {logs}.'
+                )
                 return
             results[name] = None
-            print(f'{name:<16}{time.monotonic() - began:5.0f} s  passed, with {len(checks.records)} records on every member')
+            print(
+                f'{name:<16}{time.monotonic() - began:5.0f} s  passed, with {len(checks.records)} records on every member'
+            )
     finally:
         stop_nodes(WORK, logs)
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog='tools/dev kubeadm', description=__doc__)
-    parser.add_argument('--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package')
-    parser.add_argument('stages', metavar='STAGE', nargs='*', help=f'the stages to run (default: all): {" ".join(STAGES)}')
+    parser.add_argument(
+        '--package', metavar='DIR', type=pathlib.Path, help='use this output of tools/package'
+    )
+    parser.add_argument(
+        'stages',
+        metavar='STAGE',
+        nargs='*',
+        help=f'the stages to run (default: all): {" ".join(STAGES)}',
+    )
     args = parser.parse_args()
     if unknown := set(args.stages) - set(STAGES):
         parser.error(f'unknown stage {min(unknown)}; the stages are: {" ".join(STAGES)}')
@@ -108,7 +123,9 @@ def parse_arguments():
 def report(names, results):
     """Prints the summary, and returns the exit status."""
     failed = [name for name, error in results.items() if error]
-    print(f'{len(results) - len(failed)} stages passed, {len(failed)} failed, {len(names) - len(results)} did not run')
+    print(
+        f'{len(results) - len(failed)} stages passed, {len(failed)} failed, {len(names) - len(results)} did not run'
+    )
     return 1 if failed else 0
 
 
@@ -119,7 +136,9 @@ def main():
         stores = list(dict.fromkeys(STAGES[name].store for name in names))
         software = prepare_software(args, stores)
         for store in stores:
-            run_cluster(software, store, [name for name in names if STAGES[name].store == store], results)
+            run_cluster(
+                software, store, [name for name in names if STAGES[name].store == store], results
+            )
     sys.exit(report(names, results))
 
 

@@ -1,4 +1,5 @@
 """Starts the isolated nodes of nodes.sh, and runs commands on them."""
+
 import concurrent.futures
 import contextlib
 import fcntl
@@ -48,6 +49,7 @@ def eventually(function, timeout=TIMEOUT_S):
         except (CommandFailed, NotYet) as error:
             problem = error
             return None
+
     return wait_until(attempt, lambda: problem, timeout, interval=2)[0]
 
 
@@ -67,16 +69,37 @@ class Node:
         """Runs a Bash script as root in /root, and returns its standard output. Raises CommandFailed if it fails."""
         with open(self.log, 'a') as log:
             print(f'[{time.strftime("%T")}] {self.name}$ {script.strip()}', file=log, flush=True)
-            command = [SCRIPT, self.work, 'on', str(self.number), 'bash', '-eo', 'pipefail', '-c', self._connection_variables + script]
-            done = subprocess.run(command, input=stdin, capture_output=True, text=True, errors='replace', timeout=TIMEOUT_S)
+            command = [
+                SCRIPT,
+                self.work,
+                'on',
+                str(self.number),
+                'bash',
+                '-eo',
+                'pipefail',
+                '-c',
+                self._connection_variables + script,
+            ]
+            done = subprocess.run(
+                command,
+                input=stdin,
+                capture_output=True,
+                text=True,
+                errors='replace',
+                timeout=TIMEOUT_S,
+            )
             log.write(done.stdout[-8000:] + done.stderr[-8000:])
         if done.returncode != 0:
-            raise CommandFailed(f'{self.name}$ {script.strip()}\n{done.stdout[-2000:]}{done.stderr[-2000:]}')
+            raise CommandFailed(
+                f'{self.name}$ {script.strip()}\n{done.stdout[-2000:]}{done.stderr[-2000:]}'
+            )
         return done.stdout
 
     def kubectl(self, arguments, stdin=''):
         """Runs kubectl against this node's own API server, and returns the output."""
-        return self.sh(f'kubectl --server https://{self.address}:6443 --request-timeout 30s {arguments}', stdin)
+        return self.sh(
+            f'kubectl --server https://{self.address}:6443 --request-timeout 30s {arguments}', stdin
+        )
 
     def ctl(self, arguments):
         """Runs mainstayctl against this node's own member, and returns the parsed JSON output."""
@@ -98,8 +121,10 @@ class Node:
 
     def kill_member(self):
         """Sends SIGKILL to the member's container, and waits until its process is gone."""
-        containers = self.sh("""ctr -n k8s.io containers list -q 'labels."io.kubernetes.container.name"==etcd'""").split()
-        running, = set(containers) & set(self.sh('ctr -n k8s.io tasks list -q').split())
+        containers = self.sh(
+            """ctr -n k8s.io containers list -q 'labels."io.kubernetes.container.name"==etcd'"""
+        ).split()
+        (running,) = set(containers) & set(self.sh('ctr -n k8s.io tasks list -q').split())
         self.sh(f'ctr -n k8s.io tasks kill --signal SIGKILL {running}')
         eventually(lambda: require(not self.pids('etcd'), f'the member on {self.name} still runs'))
 
@@ -108,13 +133,17 @@ def run_on_all(nodes, script):
     """Runs the script on the nodes at the same time. Raises CommandFailed if it fails on one of them."""
     pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
     results = pool.map(lambda node: node.sh(script), nodes)
-    pool.shutdown(wait=False)  # After a signal, the nodes must be stopped without waiting for the script.
+    pool.shutdown(
+        wait=False
+    )  # After a signal, the nodes must be stopped without waiting for the script.
     list(results)
 
 
 def start_nodes(work, count, kubernetes, pause_image, log):
     """Starts `count` nodes in the new directory `work`, and returns them. Call stop_nodes() even if this fails."""
-    done = subprocess.run([SCRIPT, work, 'up', str(count), kubernetes, pause_image], capture_output=True, text=True)
+    done = subprocess.run(
+        [SCRIPT, work, 'up', str(count), kubernetes, pause_image], capture_output=True, text=True
+    )
     assert done.returncode == 0, f'cannot start the nodes: {done.stdout}{done.stderr}'
     return [Node(work, number, log) for number in range(1, count + 1)]
 
@@ -134,15 +163,34 @@ def stop_nodes(work, logs=None):
 
 def _check_machine():
     """Exits with an explanation if the machine cannot run the nodes. requirements.sh has checked the user and the cgroups."""
-    tools = ('busybox', 'containerd', 'ctr', 'curl', 'ip', 'iptables', 'nsenter', 'openssl', 'pgrep', 'runc', 'umoci', 'unshare')
+    tools = (
+        'busybox',
+        'containerd',
+        'ctr',
+        'curl',
+        'ip',
+        'iptables',
+        'nsenter',
+        'openssl',
+        'pgrep',
+        'runc',
+        'umoci',
+        'unshare',
+    )
     if missing := [tool for tool in tools if not shutil.which(tool, path='/usr/sbin:/usr/bin')]:
         cannot_run(f'/usr/bin and /usr/sbin lack these programs: {" ".join(missing)}; install them')
     if 'overlay' not in pathlib.Path('/proc/filesystems').read_text():
         cannot_run('containerd needs the overlay file system; run `modprobe overlay`')
     probe = 'ip link add type bridge && ip link add type veth'
-    done = subprocess.run(['unshare', '-m', '-p', '-n', '-u', '-i', '-C', '--fork', 'sh', '-c', probe], capture_output=True, text=True)
+    done = subprocess.run(
+        ['unshare', '-m', '-p', '-n', '-u', '-i', '-C', '--fork', 'sh', '-c', probe],
+        capture_output=True,
+        text=True,
+    )
     if done.returncode != 0:
-        cannot_run(f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine')
+        cannot_run(
+            f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine'
+        )
 
 
 @contextlib.contextmanager

@@ -1,12 +1,13 @@
 """The stages of a cluster's life cycle. After each stage, the caller runs Checks.check_all()."""
+
 import datetime
 import json
 import re
 import shlex
 
 import yaml
-from tests.harness.docs import recovery_commands, section_blocks
 
+from tests.harness.docs import recovery_commands, section_blocks
 from tests.kubeadm.checks import Split, runs_mainstay
 from tests.kubeadm.cluster import KUBERNETES, MANIFEST, PKI, published_image, substitute
 from tests.kubeadm.nodes import eventually, require, run_on_all
@@ -31,8 +32,12 @@ def _flag(node, name):
 
 def _check_patch(node):
     container = _container(node)
-    assert container['startupProbe']['failureThreshold'] > 24, f"{node.name} has kubeadm's own startup probe"
-    assert '/mnt/backups/mainstay' in [mount['mountPath'] for mount in container['volumeMounts']], f'{node.name} lacks the backup volume'
+    assert container['startupProbe']['failureThreshold'] > 24, (
+        f"{node.name} has kubeadm's own startup probe"
+    )
+    assert '/mnt/backups/mainstay' in [mount['mountPath'] for mount in container['volumeMounts']], (
+        f'{node.name} lacks the backup volume'
+    )
 
 
 def init(cluster, checks):
@@ -58,14 +63,19 @@ def join(cluster, checks):
 
 def _certificates(node):
     """Returns the fingerprints of the member's certificate files, by name."""
-    return {name: node.sh(f'openssl x509 -noout -fingerprint -in {PKI}/{name}.crt') for name in ('server', 'peer', 'healthcheck-client')}
+    return {
+        name: node.sh(f'openssl x509 -noout -fingerprint -in {PKI}/{name}.crt')
+        for name in ('server', 'peer', 'healthcheck-client')
+    }
 
 
 def _check_served_certificates(node):
     files = _certificates(node)
     for name, port in (('server', 2379), ('peer', 2380)):
-        connect = (f'openssl s_client -connect {node.address}:{port} -verify_return_error -CAfile {PKI}/ca.crt '
-                   f'-cert {PKI}/peer.crt -key {PKI}/peer.key | openssl x509 -noout -fingerprint')
+        connect = (
+            f'openssl s_client -connect {node.address}:{port} -verify_return_error -CAfile {PKI}/ca.crt '
+            f'-cert {PKI}/peer.crt -key {PKI}/peer.key | openssl x509 -noout -fingerprint'
+        )
         served = eventually(lambda: node.sh(connect))
         assert served == files[name], f'port {port} of {node.name} does not present {name}.crt'
 
@@ -108,14 +118,23 @@ def lost_disk(cluster, checks):
 
 def _check_stays_stopped(node):
     """Waits until the kubelet has restarted the node's member twice. The member must not serve in the meantime."""
+
     def starts():
         # The name of a log file is the number of the container's start.
-        return max(int(path.stem) for path in node.path('/var/log/pods').glob('kube-system_etcd-*/etcd/*.log'))
+        return max(
+            int(path.stem)
+            for path in node.path('/var/log/pods').glob('kube-system_etcd-*/etcd/*.log')
+        )
 
     def restarted():
-        if node.sh('mainstayctl --dial-timeout 1s --command-timeout 1s get /written-alone --print-value-only || true').strip():
-            raise Split(f'the member on {node.name} serves its own store again after it has stopped')
+        if node.sh(
+            'mainstayctl --dial-timeout 1s --command-timeout 1s get /written-alone --print-value-only || true'
+        ).strip():
+            raise Split(
+                f'the member on {node.name} serves its own store again after it has stopped'
+            )
         require(starts() >= before + 2, f'the member on {node.name} no longer exits')
+
     eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} has not exited'))
     before = starts()
     eventually(restarted)
@@ -136,14 +155,28 @@ def founder_window(cluster, checks):
     except AssertionError as error:
         for node in cluster.nodes:
             eventually(lambda: node.ctl(f'put /written-on {node.name}'), timeout=60)
-        if len({node.sh('mainstayctl get /written-on --print-value-only') for node in cluster.nodes}) == 1:
+        if (
+            len(
+                {
+                    node.sh('mainstayctl get /written-on --print-value-only')
+                    for node in cluster.nodes
+                }
+            )
+            == 1
+        ):
             raise  # The members share one store, so this is another failure.
-        raise Split('node1 and the other two members both accept writes, three minutes after they could reach each other') from error
+        raise Split(
+            'node1 and the other two members both accept writes, three minutes after they could reach each other'
+        ) from error
     _check_stays_stopped(first)
     first.sh(*section_blocks('kubernetes/failures.md', 'A member loses its disk'))
     checks.check_member(first)
-    assert 'kvs' not in eventually(lambda: first.ctl('get /written-alone')), 'the write to the lone member has reached the cluster'
-    del checks.workload_pids[first.name]  # The kubelet may have ended the pods that the empty store did not contain.
+    assert 'kvs' not in eventually(lambda: first.ctl('get /written-alone')), (
+        'the write to the lone member has reached the cluster'
+    )
+    del checks.workload_pids[
+        first.name
+    ]  # The kubelet may have ended the pods that the empty store did not contain.
     listed = eventually(lambda: first.sh('mainstayctl backup list'))
     for directory in re.findall(r'in\s+(\S+)/:[^;]*;\s+members\s+"node1";', listed):
         first.sh(f'mv /mnt/backups/mainstay/{directory} "$(mktemp -d -p /root)"')
@@ -157,7 +190,10 @@ def _wait_for_archive(node):
         status = node.sh('mainstayctl backup status')
         assert '(encrypted)' in status, status
         found = re.search(r'Archived WAL: .* at revision (\d+)', status)
-        require(found and int(found[1]) >= revision, f'revision {revision} is not archived:\n{status}')
+        require(
+            found and int(found[1]) >= revision, f'revision {revision} is not archived:\n{status}'
+        )
+
     eventually(archived)
 
 
@@ -169,7 +205,9 @@ def _backup_variables(node):
 def restore(cluster, checks):
     """Restores all members to a point in time. Earlier records must be back, and later ones must be gone."""
     first = cluster.nodes[0]
-    stop_clients, stop_member, plan, start, restart_kubelet = section_blocks('backups/restore.md', 'Under Kubernetes')
+    stop_clients, stop_member, plan, start, restart_kubelet = section_blocks(
+        'backups/restore.md', 'Under Kubernetes'
+    )
     _wait_for_archive(first)
     checks.write_record(first)
     moment = datetime.datetime.now(datetime.timezone.utc).strftime('%Y-%m-%dT%H:%M:%S.%fZ')
@@ -181,7 +219,7 @@ def restore(cluster, checks):
     run_on_all(cluster.nodes, stop_member)
     printed = first.sh(settings + substitute(plan, '-10m', moment))
     for node in cluster.nodes:
-        command, = re.findall(rf'mainstayutl restore --plan .*--name {node.name}\b.*', printed)
+        (command,) = re.findall(rf'mainstayutl restore --plan .*--name {node.name}\b.*', printed)
         node.sh(command)
     run_on_all(cluster.nodes, start)
     run_on_all(cluster.nodes, restart_kubelet)
@@ -189,9 +227,13 @@ def restore(cluster, checks):
     checks.cluster_id, checks.member_ids = None, {}
     for node in cluster.nodes:
         checks.check_member(node)
-        assert discarded not in eventually(lambda: checks.stored_records(node)), f'{node.name} has a record from after the chosen time'
+        assert discarded not in eventually(lambda: checks.stored_records(node)), (
+            f'{node.name} has a record from after the chosen time'
+        )
     _, revision = checks.records[checks.write_record(first)]
-    assert revision > discarded_revision + 1_000_000, f'the revision was not bumped: it is {revision}'
+    assert revision > discarded_revision + 1_000_000, (
+        f'the revision was not bumped: it is {revision}'
+    )
     _wait_for_archive(first)
 
 
@@ -209,7 +251,9 @@ def reset(cluster, checks):
     checks.check_all()
     cluster.join(first)
     checks.check_member(first)
-    assert eventually(lambda: first.ctl('member list'))['header']['member_id'] != old_id, 'the member has kept its ID'
+    assert eventually(lambda: first.ctl('member list'))['header']['member_id'] != old_id, (
+        'the member has kept its ID'
+    )
     cluster.copy_backup_key(first)
     eventually(lambda: first.sh('mainstayctl backup check'))
 
@@ -219,8 +263,14 @@ def _destroy_quorum_during_writes(lost, survivor):
     # Once one member is gone, no write is acknowledged unless the survivor holds it.
     _destroy_member(lost[0])
     loop = 'until [ -e stop-writing ]; do key=/written/$((++n)); mainstayctl put $key value >&2 && echo $key; done'
-    survivor.sh(f'setsid -f flock writing bash -c {shlex.quote(loop)} >acknowledged 2>/var/log/writer.log')
-    eventually(lambda: require(len(survivor.sh('cat acknowledged').split()) >= 20, 'the client cannot write'))
+    survivor.sh(
+        f'setsid -f flock writing bash -c {shlex.quote(loop)} >acknowledged 2>/var/log/writer.log'
+    )
+    eventually(
+        lambda: require(
+            len(survivor.sh('cat acknowledged').split()) >= 20, 'the client cannot write'
+        )
+    )
     _destroy_member(lost[1])
     return set(survivor.sh('touch stop-writing; flock writing cat acknowledged').split())
 
@@ -241,12 +291,16 @@ def quorum_loss(cluster, checks):
     survivor.sh(''.join(section_blocks(QUORUM_LOSS, '4. Start the control plane')))
     cluster.joined, checks.cluster_id, checks.member_ids = [survivor], None, {}
     checks.check_member(survivor)
-    missing = acknowledged - set(eventually(lambda: survivor.sh('mainstayctl get /written/ --prefix --keys-only')).split())
+    missing = acknowledged - set(
+        eventually(lambda: survivor.sh('mainstayctl get /written/ --prefix --keys-only')).split()
+    )
     assert not missing, f'the recovery has lost these acknowledged writes: {missing}'
     _, revision = checks.records[checks.write_record(survivor)]
     assert revision > last_revision + 1_000_000, f'the revision was not bumped: it is {revision}'
     reset_node, print_join_command = section_blocks(MAINTENANCE, 'Reset a node and join it again')
-    cluster.join_command = survivor.sh(substitute(print_join_command, 'node1', ' '.join(node.name for node in lost)))
+    cluster.join_command = survivor.sh(
+        substitute(print_join_command, 'node1', ' '.join(node.name for node in lost))
+    )
     for node in lost:
         node.sh(reset_node)
         cluster.copy_backup_key(node)
@@ -256,7 +310,11 @@ def quorum_loss(cluster, checks):
 
 def _wait_for_switch(cluster, checks, node, store):
     """Waits until the node runs `store` and all members are healthy. The member must have kept its data."""
-    eventually(lambda: require(runs_mainstay(node) == (store == 'mainstay'), f'{node.name} does not run {store}'))
+    eventually(
+        lambda: require(
+            runs_mainstay(node) == (store == 'mainstay'), f'{node.name} does not run {store}'
+        )
+    )
     checks.stores[node.name] = store
     checks.check_member(node)
     eventually(lambda: node.sh('mainstayctl endpoint health --cluster'))
@@ -265,48 +323,71 @@ def _wait_for_switch(cluster, checks, node, store):
 
 def _edit_cluster_configuration(node, edit):
     """Calls `edit` on the ClusterConfiguration in the ConfigMap kubeadm-config, and stores the result."""
-    text = eventually(lambda: node.kubectl('-n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}'))
+    text = eventually(
+        lambda: node.kubectl(
+            '-n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}'
+        )
+    )
     configuration = yaml.safe_load(text)
     edit(configuration)
     patch = json.dumps({'data': {'ClusterConfiguration': yaml.safe_dump(configuration)}})
-    eventually(lambda: node.kubectl(f'-n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}'))
+    eventually(
+        lambda: node.kubectl(
+            f'-n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}'
+        )
+    )
 
 
 def takeover(cluster, checks):
     """Replaces etcd with Mainstay, one node at a time. All IDs, records and resource versions must stay."""
-    switch, = section_blocks(REPLACE, '2. Switch each node')
+    (switch,) = section_blocks(REPLACE, '2. Switch each node')
     cluster.nodes[0].sh(section_blocks(REPLACE, '1. Prepare')[1])
     for node in cluster.nodes:
         if node is cluster.nodes[-1]:
             # The installation guide has its own command, whose image does not come from a registry.
-            _, change_image = section_blocks('operations/install.md', 'Static pod')[1].split('\n', 1)
-            switch = switch[:switch.index('sed ')] + change_image
+            _, change_image = section_blocks('operations/install.md', 'Static pod')[1].split(
+                '\n', 1
+            )
+            switch = switch[: switch.index('sed ')] + change_image
         node.sh(switch)
         checks.write_record(cluster.others(node)[0])
         checks.wait_for_healthy_voters(node)
         _wait_for_switch(cluster, checks, node, 'mainstay')
-        assert node.path('/var/lib/etcd/member/snap.etcd').exists(), f"{node.name} has not taken over etcd's files"
+        assert node.path('/var/lib/etcd/member/snap.etcd').exists(), (
+            f"{node.name} has not taken over etcd's files"
+        )
     image = yaml.safe_load(*section_blocks(REPLACE, '3. Tell kubeadm', 'yaml'))
-    _edit_cluster_configuration(cluster.nodes[0], lambda configuration: configuration['etcd']['local'].update(image['etcd']['local']))
+    _edit_cluster_configuration(
+        cluster.nodes[0],
+        lambda configuration: configuration['etcd']['local'].update(image['etcd']['local']),
+    )
 
 
 def upgrade(cluster, checks):
     """Upgrades Kubernetes by one minor version. The members must keep Mainstay's image, their patch and their data."""
-    on_first, on_others = (block.strip() for block in section_blocks(MAINTENANCE, 'Upgrade Kubernetes'))
+    on_first, on_others = (
+        block.strip() for block in section_blocks(MAINTENANCE, 'Upgrade Kubernetes')
+    )
     for node in cluster.nodes:
         before, pids = _certificates(node), node.pids('etcd')
         node.install_kubernetes(KUBERNETES)
         node.sh((on_first + ' --yes' if node is cluster.nodes[0] else on_others) + UPGRADE_FLAGS)
         node.sh('systemctl restart kubelet')
         assert node.pids('etcd') != pids, f'the upgrade has not restarted the member on {node.name}'
-        assert _container(node)['image'] == published_image(), f'{node.name} has the image {_container(node)["image"]}'
-        assert not before.items() & _certificates(node).items(), f'the new manifest of {node.name} came without new certificates'
+        assert _container(node)['image'] == published_image(), (
+            f'{node.name} has the image {_container(node)["image"]}'
+        )
+        assert not before.items() & _certificates(node).items(), (
+            f'the new manifest of {node.name} came without new certificates'
+        )
         _check_patch(node)
         _check_served_certificates(node)
         _wait_for_switch(cluster, checks, node, 'mainstay')
     for node in cluster.nodes:
         version = json.loads(eventually(lambda: node.kubectl('get --raw /version')))['gitVersion']
-        assert version == f'v{KUBERNETES}', f'the API server on {node.name} has the version {version}'
+        assert version == f'v{KUBERNETES}', (
+            f'the API server on {node.name} has the version {version}'
+        )
     # The documentation warns that an upgrade renews nothing if the member's manifest stays the same.
     last = cluster.nodes[-1]
     before = _certificates(last)
@@ -321,18 +402,27 @@ def rollback(cluster, checks):
         node.sh(stop)
         eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} still runs'))
         checks.write_record(cluster.others(node)[0])
-        version = re.search(r'image: .*:(\d+\.\d+)', node.path('/root/etcd.yaml.before').read_text())[1]
+        version = re.search(
+            r'image: .*:(\d+\.\d+)', node.path('/root/etcd.yaml.before').read_text()
+        )[1]
         node.sh(substitute(convert, '--storage-version 3.6', f'--storage-version {version}'))
         _wait_for_switch(cluster, checks, node, 'etcd')
 
 
 def _at_shadow(node, script):
     """Runs a script of the shadow's page on the node, with mainstayctl pointed at the shadow."""
-    return node.sh(substitute(section_blocks(SHADOW, 'Use it')[0] + script, '10.0.0.1', node.address))
+    return node.sh(
+        substitute(section_blocks(SHADOW, 'Use it')[0] + script, '10.0.0.1', node.address)
+    )
 
 
 def _wait_for_equal(node):
-    eventually(lambda: _at_shadow(node, 'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: *equal"'))
+    eventually(
+        lambda: _at_shadow(
+            node,
+            'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: *equal"',
+        )
+    )
 
 
 def shadow_undo(cluster, checks):
@@ -346,8 +436,11 @@ def shadow_undo(cluster, checks):
     def rolled_out():
         eventually(lambda: first.kubectl('-n shop rollout status deploy/web --timeout 20s'))
         return first.kubectl('-n shop get deploy/web -o jsonpath={.metadata.uid}{.spec}')
+
     first.kubectl('create namespace shop')
-    first.kubectl(f'-n shop create deployment web --image {cluster.pause_image} -- sh -c "trap exit TERM; sleep 1d & wait"')
+    first.kubectl(
+        f'-n shop create deployment web --image {cluster.pause_image} -- sh -c "trap exit TERM; sleep 1d & wait"'
+    )
     good, moment = rolled_out(), datetime.datetime.now(datetime.timezone.utc).isoformat()
     first.kubectl('-n shop set image deploy/web "*=missing"')
     _at_shadow(first, substitute(revert, '-10m', moment) + ' --yes')
@@ -363,8 +456,14 @@ def shadow_upgrade(cluster, checks):
     first = cluster.nodes[0]
     for node in cluster.nodes:
         node.install_kubernetes(KUBERNETES)
-    first.sh(f'kubeadm upgrade apply v{KUBERNETES} --yes --patches /etc/kubernetes/patches {UPGRADE_FLAGS}; systemctl restart kubelet')
-    eventually(lambda: first.sh('curl -fs http://127.0.0.1:2381/metrics | grep \'^etcd_cluster_version.*"3.6"} 1\''))
+    first.sh(
+        f'kubeadm upgrade apply v{KUBERNETES} --yes --patches /etc/kubernetes/patches {UPGRADE_FLAGS}; systemctl restart kubelet'
+    )
+    eventually(
+        lambda: first.sh(
+            'curl -fs http://127.0.0.1:2381/metrics | grep \'^etcd_cluster_version.*"3.6"} 1\''
+        )
+    )
     _wait_for_equal(first)
 
 

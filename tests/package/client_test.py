@@ -2,6 +2,7 @@
 
 Installs the client library, builds the documented example against that installation, and runs the example.
 """
+
 import shutil
 
 from tests.harness import ROOT, TestCase, binary, check_output, main
@@ -11,9 +12,18 @@ class ClientPackageTest(TestCase):
     def test_the_example_prints_what_its_page_shows(self):
         member = self.member()
         prefix, build = member.cluster.work / 'prefix', member.cluster.work / 'build'
-        for arguments in (['--install', binary('mainstay').parents[1], '--component', 'client', '--prefix', prefix],
-                          ['-S', ROOT / 'docs/examples/client', '-B', build, f'-DCMAKE_PREFIX_PATH={prefix}'],
-                          ['--build', build]):
+        for arguments in (
+            [
+                '--install',
+                binary('mainstay').parents[1],
+                '--component',
+                'client',
+                '--prefix',
+                prefix,
+            ],
+            ['-S', ROOT / 'docs/examples/client', '-B', build, f'-DCMAKE_PREFIX_PATH={prefix}'],
+            ['--build', build],
+        ):
             check_output(shutil.which('cmake'), *arguments, timeout=500)
 
         output = check_output(build / 'client_example', member.address)

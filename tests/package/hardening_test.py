@@ -2,6 +2,7 @@
 
 Checks that the shipped programs have the protections that docs/SECURITY.md lists.
 """
+
 import json
 import mmap
 import re
@@ -12,7 +13,9 @@ import tempfile
 
 from tests.harness import ROOT, TestCase, binary, main
 
-PROGRAMS = re.search(r'set\(programs (.*)\)', (ROOT / 'deploy/CMakeLists.txt').read_text())[1].split()
+PROGRAMS = re.search(r'set\(programs (.*)\)', (ROOT / 'deploy/CMakeLists.txt').read_text())[
+    1
+].split()
 # The instructions that can be the target of an indirect call: endbr64, bti c and paciasp.
 LANDING_PADS = [bytes.fromhex(code) for code in ('f30f1efa', '5f2403d5', '3f2303d5')]
 # This program gives the compiler a reason to use each protection.
@@ -33,7 +36,9 @@ def output(*command, **options):
 
 def symbols(path):
     """Returns the address, type, binding and name of each symbol that the file defines."""
-    return re.findall(r'(?m)^ *\d+: (\w+) +\w+ (\w+) +(\w+) +\w+ +\d+ (\S+)', output('readelf', '-Ws', path))
+    return re.findall(
+        r'(?m)^ *\d+: (\w+) +\w+ (\w+) +(\w+) +\w+ +\d+ (\S+)', output('readelf', '-Ws', path)
+    )
 
 
 def build_dir():
@@ -43,13 +48,20 @@ def build_dir():
 def compile_commands():
     """Returns the words of each command that compiles code of the shipped programs."""
     entries = json.loads((build_dir() / 'compile_commands.json').read_text())
-    return [shlex.split(entry['command']) for entry in entries if re.search(' -o (src|proto)/', entry['command'])]
+    return [
+        shlex.split(entry['command'])
+        for entry in entries
+        if re.search(' -o (src|proto)/', entry['command'])
+    ]
 
 
 def skips_guard_page(prologue, arm):
     """Returns whether one instruction lowers the stack pointer by more than the compiler would between two probes."""
     if arm:  # sub sp, sp, #PAGES, lsl #12
-        return any(word & 0xffc003ff == 0xd14003ff and word >> 10 & 0xfff > 16 for word, in struct.iter_unpack('<I', prologue))
+        return any(
+            word & 0xFFC003FF == 0xD14003FF and word >> 10 & 0xFFF > 16
+            for (word,) in struct.iter_unpack('<I', prologue)
+        )
     sizes = re.findall(b'(?s)\x48\x81\xec(...)\0', prologue)  # sub $SIZE, %rsp
     return any(int.from_bytes(size, 'little') > 8192 for size in sizes)
 
@@ -57,27 +69,37 @@ def skips_guard_page(prologue, arm):
 def protections(path):
     """Returns, for each protection, whether the program has it."""
     elf = output('readelf', '-Whlds', path, env={'LC_ALL': 'C'})
-    offset, address = (int(number, 16) for number in re.search(r'LOAD +(\w+) (\w+) .* R E ', elf).groups())
+    offset, address = (
+        int(number, 16) for number in re.search(r'LOAD +(\w+) (\w+) .* R E ', elf).groups()
+    )
     with open(path, 'rb') as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as image:
-        starts = {name: int(at, 16) - address + offset for at, kind, _, name in symbols(path)
-                  if kind == 'FUNC' and re.match('main$|_ZNK?8mainstay', name)}
-        prologues = {name: image[start:start + 40] for name, start in starts.items()}
+        starts = {
+            name: int(at, 16) - address + offset
+            for at, kind, _, name in symbols(path)
+            if kind == 'FUNC' and re.match('main$|_ZNK?8mainstay', name)
+        }
+        prologues = {name: image[start : start + 40] for name, start in starts.items()}
     arm = bool(re.search('Machine: +AArch64', elf))
-    return {'PIE': 'DYN (' in elf,
-            'full RELRO': 'GNU_RELRO' in elf and bool(re.search(r'FLAGS.*NOW', elf)),
-            'non-executable stack': bool(re.search(r'GNU_STACK.* RW ', elf)),
-            'stack protector': '__stack_chk_fail' in elf,
-            'fortified functions': bool(re.search(r' __\w+_chk\b', elf)),
-            'stack clash probes': not any(skips_guard_page(code, arm) for code in prologues.values()),
-            'control-flow protection': prologues['main'][:4] in LANDING_PADS,
-            'library assertions': '__glibcxx_assert_fail' in elf}
+    return {
+        'PIE': 'DYN (' in elf,
+        'full RELRO': 'GNU_RELRO' in elf and bool(re.search(r'FLAGS.*NOW', elf)),
+        'non-executable stack': bool(re.search(r'GNU_STACK.* RW ', elf)),
+        'stack protector': '__stack_chk_fail' in elf,
+        'fortified functions': bool(re.search(r' __\w+_chk\b', elf)),
+        'stack clash probes': not any(skips_guard_page(code, arm) for code in prologues.values()),
+        'control-flow protection': prologues['main'][:4] in LANDING_PADS,
+        'library assertions': '__glibcxx_assert_fail' in elf,
+    }
 
 
 class HardeningTest(TestCase):
     def setUp(self):
         self.commands = compile_commands()
-        self.instrumented = bool(re.search(r'(?m)^MAINSTAY_SANITIZER:\w+=\w',
-                                           (build_dir() / 'CMakeCache.txt').read_text()))
+        self.instrumented = bool(
+            re.search(
+                r'(?m)^MAINSTAY_SANITIZER:\w+=\w', (build_dir() / 'CMakeCache.txt').read_text()
+            )
+        )
 
     def test_every_program_is_hardened(self):
         optimized = any(re.fullmatch('-O[123s]', word) for word in self.commands[0])
@@ -95,26 +117,63 @@ class HardeningTest(TestCase):
         self.assertTrue(self.commands)
         for words in self.commands:
             self.assertEqual(required - set(words), set(), words[-1])
-            self.assertTrue({'-fcf-protection=full', '-mbranch-protection=standard'} & set(words), words[-1])
+            self.assertTrue(
+                {'-fcf-protection=full', '-mbranch-protection=standard'} & set(words), words[-1]
+            )
 
     def sample_protections(self, options):
         with tempfile.TemporaryDirectory() as work:
-            output(self.commands[0][0], '-O2', '-xc++', '-', '-o', f'{work}/sample', *options, input=SAMPLE)
+            output(
+                self.commands[0][0],
+                '-O2',
+                '-xc++',
+                '-',
+                '-o',
+                f'{work}/sample',
+                *options,
+                input=SAMPLE,
+            )
             return protections(f'{work}/sample')
 
     def test_each_check_rejects_an_unhardened_program(self):
-        branches = '-fcf-protection=none' if '-fcf-protection=full' in self.commands[0] else '-mbranch-protection=none'
-        found = self.sample_protections(['-no-pie', '-Wl,-z,lazy,-z,execstack', '-fno-stack-protector', '-U_FORTIFY_SOURCE',
-                                         '-fno-stack-clash-protection', branches])
+        branches = (
+            '-fcf-protection=none'
+            if '-fcf-protection=full' in self.commands[0]
+            else '-mbranch-protection=none'
+        )
+        found = self.sample_protections(
+            [
+                '-no-pie',
+                '-Wl,-z,lazy,-z,execstack',
+                '-fno-stack-protector',
+                '-U_FORTIFY_SOURCE',
+                '-fno-stack-clash-protection',
+                branches,
+            ]
+        )
         self.assertEqual([name for name, present in found.items() if present], [])
 
     def test_the_client_library_replaces_no_function_of_another_library(self):
-        for name in re.search(r'install\(TARGETS (ms_client.*) EXPORT', (ROOT / 'deploy/CMakeLists.txt').read_text())[1].split():
-            archive, = (path for top in ('src', 'proto') for path in (build_dir() / top).rglob(f'lib{name}.a'))
-            functions = [symbol for _, kind, binding, symbol in symbols(archive) if kind == 'FUNC' and binding != 'LOCAL']
+        for name in re.search(
+            r'install\(TARGETS (ms_client.*) EXPORT', (ROOT / 'deploy/CMakeLists.txt').read_text()
+        )[1].split():
+            (archive,) = (
+                path
+                for top in ('src', 'proto')
+                for path in (build_dir() / top).rglob(f'lib{name}.a')
+            )
+            functions = [
+                symbol
+                for _, kind, binding, symbol in symbols(archive)
+                if kind == 'FUNC' and binding != 'LOCAL'
+            ]
             self.assertTrue(functions)
             # A function with a C name, or the global operator new or delete, would replace the application's.
-            self.assertEqual([symbol for symbol in functions if re.match('[^_]|_Zn[wa]m$|_Zd[la]Pvm?$', symbol)], [], name)
+            self.assertEqual(
+                [symbol for symbol in functions if re.match('[^_]|_Zn[wa]m$|_Zd[la]Pvm?$', symbol)],
+                [],
+                name,
+            )
 
 
 if __name__ == '__main__':

@@ -2,6 +2,7 @@
 
 Tests what the deployment files and the documentation expect of a member.
 """
+
 import os
 import re
 import socket
@@ -26,11 +27,23 @@ class RecipesTest(TestCase):
 
     def test_a_member_has_every_metric_that_the_dashboard_and_alerts_use(self):
         cluster = self.cluster(1)
-        member, = cluster.members
-        pem = self_signed_certificate(cluster.work, 'member')  # The TLS metrics exist only if a listener has a certificate.
+        (member,) = cluster.members
+        pem = self_signed_certificate(
+            cluster.work, 'member'
+        )  # The TLS metrics exist only if a listener has a certificate.
         (cluster.work / 'backups').mkdir()
-        member.start('--listen-metrics-urls', f'https://127.0.0.1:{cluster.reserve_port()}', '--cert-file', pem, '--key-file', pem,
-                     '--audit-log-file', cluster.work / 'audit.log', '--backup-to', f'file://{cluster.work}/backups')
+        member.start(
+            '--listen-metrics-urls',
+            f'https://127.0.0.1:{cluster.reserve_port()}',
+            '--cert-file',
+            pem,
+            '--key-file',
+            pem,
+            '--audit-log-file',
+            cluster.work / 'audit.log',
+            '--backup-to',
+            f'file://{cluster.work}/backups',
+        )
         member.ctl('backup', 'now')
         served = set(re.findall(r'mainstay_\w+', member.metrics()))
         for path in (ROOT / 'deploy/monitoring').iterdir():
@@ -41,10 +54,17 @@ class RecipesTest(TestCase):
     def test_the_zookeeper_guide_shows_the_real_output_of_its_commands(self):
         script = docs.shell_commands((ROOT / 'docs/getting-started/from-zookeeper.md').read_text())
         self.assertIn('#>', script)
-        environment = {'PATH': f'{binary("mainstayctl").parent}:{os.environ["PATH"]}', 'ETCDCTL_ENDPOINTS': self.member().address,
-                       'ETCDCTL_COMMAND_TIMEOUT': f'{TIMEOUT_S}s'}
-        printed = subprocess.check_output(['bash', '-eo', 'pipefail', '-c', script], env=os.environ | environment, text=True,
-                                          timeout=TIMEOUT_S)
+        environment = {
+            'PATH': f'{binary("mainstayctl").parent}:{os.environ["PATH"]}',
+            'ETCDCTL_ENDPOINTS': self.member().address,
+            'ETCDCTL_COMMAND_TIMEOUT': f'{TIMEOUT_S}s',
+        }
+        printed = subprocess.check_output(
+            ['bash', '-eo', 'pipefail', '-c', script],
+            env=os.environ | environment,
+            text=True,
+            timeout=TIMEOUT_S,
+        )
         self.assertEqual(printed.splitlines(), re.findall(r'#> (.*)', script))
 
 

@@ -4,6 +4,7 @@ Needs root. The script works on overlays in separate mount, PID and network name
 Debian root directories and leaves no process or mount behind. A test whose tool is not in $PATH is reported as
 skipped, and the exit status is then 77.
 """
+
 import argparse
 import contextlib
 import ctypes
@@ -26,10 +27,27 @@ from tests.harness.dns import SRV, dns_name, dns_server
 from tests.harness.docs import section_blocks
 
 parser = argparse.ArgumentParser(prog='tools/dev package_tests', description=__doc__)
-parser.add_argument('debian12', type=os.path.abspath, help='a minimal Debian 12 root directory, made by debootstrap')
-parser.add_argument('debian13', type=os.path.abspath, nargs='?', help='the same for Debian 13, which only one test needs')
-parser.add_argument('--build', type=os.path.abspath, default=ROOT / 'build/release', help='a build directory with the programs')
-parser.add_argument('-k', action='append', default=[], help='run only the tests whose name contains this text; can be repeated')
+parser.add_argument(
+    'debian12', type=os.path.abspath, help='a minimal Debian 12 root directory, made by debootstrap'
+)
+parser.add_argument(
+    'debian13',
+    type=os.path.abspath,
+    nargs='?',
+    help='the same for Debian 13, which only one test needs',
+)
+parser.add_argument(
+    '--build',
+    type=os.path.abspath,
+    default=ROOT / 'build/release',
+    help='a build directory with the programs',
+)
+parser.add_argument(
+    '-k',
+    action='append',
+    default=[],
+    help='run only the tests whose name contains this text; can be repeated',
+)
 ARGS = parser.parse_args()
 PACKAGES = ROOT / 'build/package'
 CLONE_NEWNET = 0x40000000
@@ -37,8 +55,12 @@ PROGRAMS = ('mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy')
 # The long version, as the manifests have it.
 TAG = re.search(r'image: .*:(.*)', (ROOT / 'deploy/kubernetes/etcd.yaml').read_text())[1]
 # Maps each section title of the page to the commands in its sh blocks, except for blocks marked "not run".
-SECTIONS = {text.split('\n')[0]: ''.join(re.findall(r'(?s)(?<!<!-- not run -->)\n```sh\n(.*?\n)```', text)).strip()
-            for text in (ROOT / 'docs/operations/install.md').read_text().split('\n## ')}
+SECTIONS = {
+    text.split('\n')[0]: ''.join(
+        re.findall(r'(?s)(?<!<!-- not run -->)\n```sh\n(.*?\n)```', text)
+    ).strip()
+    for text in (ROOT / 'docs/operations/install.md').read_text().split('\n## ')
+}
 not_yet_run = {title for title, commands in SECTIONS.items() if commands}
 
 
@@ -49,14 +71,25 @@ def documented(title):
 
 def sh(script, inside=(), check=True):
     """Runs a shell script behind the command prefix `inside` and returns its output. Without `check`, a failure returns None."""
-    done = subprocess.run([*inside, 'bash', '-eo', 'pipefail', '-c', script], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          timeout=600)
-    assert done.returncode == 0 or not check, f'{script}\n{done.stdout[-4000:]}{done.stderr[-4000:]}'
+    done = subprocess.run(
+        [*inside, 'bash', '-eo', 'pipefail', '-c', script],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=600,
+    )
+    assert done.returncode == 0 or not check, (
+        f'{script}\n{done.stdout[-4000:]}{done.stderr[-4000:]}'
+    )
     return done.stdout.strip() if done.returncode == 0 else None
 
 
 def eventually(script, inside=()):
-    wait_until(lambda: sh(script, inside, check=False) is not None, lambda: sh('tail -n 15 *.log') + script, interval=0.2)
+    wait_until(
+        lambda: sh(script, inside, check=False) is not None,
+        lambda: sh('tail -n 15 *.log') + script,
+        interval=0.2,
+    )
 
 
 def needs(*tools):
@@ -80,7 +113,9 @@ class PackageTest(unittest.TestCase):
     def overlay(self, lower, where):
         upper, scratch = tempfile.mkdtemp(dir=self.work), tempfile.mkdtemp(dir=self.work)
         os.chmod(upper, 0o755)
-        self.mount(f'-t overlay -o lowerdir={lower},upperdir={upper},workdir={scratch} overlay', where)
+        self.mount(
+            f'-t overlay -o lowerdir={lower},upperdir={upper},workdir={scratch} overlay', where
+        )
 
     def own_network(self):
         libc, before = ctypes.CDLL(None), self.enterContext(open('/proc/self/ns/net'))
@@ -101,12 +136,23 @@ class PackageTest(unittest.TestCase):
     def booted_debian(self, *also_download):
         """Downloads the packages that the test will install, then boots Debian 12 with systemd and no network."""
         chroot = self.debian(ARGS.debian12)
-        sh(f"""rm -f /etc/apt/apt.conf.d/docker-clean; echo 'Acquire::Languages "none";' >/etc/apt/apt.conf.d/languages
+        sh(
+            f"""rm -f /etc/apt/apt.conf.d/docker-clean; echo 'Acquire::Languages "none";' >/etc/apt/apt.conf.d/languages
                apt-get update; apt-get install -y --no-install-recommends systemd
-               apt-get install -y -d /build/package/*_{{amd64,all}}.deb; apt-get install -y -d {' '.join(also_download)}""", chroot)
+               apt-get install -y -d /build/package/*_{{amd64,all}}.deb; apt-get install -y -d {' '.join(also_download)}""",
+            chroot,
+        )
         self.own_network()
         self.mount('-t tmpfs run', '/run')
-        boot = ['systemd-nspawn', '-D', 'root', '--register=no', '--keep-unit', '--link-journal=no', '--boot']
+        boot = [
+            'systemd-nspawn',
+            '-D',
+            'root',
+            '--register=no',
+            '--keep-unit',
+            '--link-journal=no',
+            '--boot',
+        ]
         nspawn = self.background('boot', boot, signal.SIGTERM).process
         eventually(f'pgrep -x -P {nspawn.pid} systemd')
         inside = ['nsenter', '-a', '-t', sh(f'pgrep -x -P {nspawn.pid} systemd')]
@@ -126,7 +172,9 @@ class PackageTest(unittest.TestCase):
         for target, source in volumes.items():
             sh(f'mkdir -p {source}; chown -R {user} {source}')
             self.mount(f'--bind {source}', name + target)
-        sh(f'printf "127.0.0.%s m%s\\n" 1 1 2 2 3 3 >>{name}/etc/hosts; mount -o remount,bind,ro {name}')
+        sh(
+            f'printf "127.0.0.%s m%s\\n" 1 1 2 2 3 3 >>{name}/etc/hosts; mount -o remount,bind,ro {name}'
+        )
         return [shutil.which('chroot'), f'--userspec={user}', name]
 
     @needs('lintian')
@@ -135,14 +183,18 @@ class PackageTest(unittest.TestCase):
 
     def test_checksums_cover_every_file(self):
         checked = sh('cd build/package; sha256sum -c SHA256SUMS')
-        self.assertCountEqual(checked.splitlines(), sh('find build/package/ -type f ! -name "SHA256*" -printf "%P: OK\\n"').splitlines())
+        self.assertCountEqual(
+            checked.splitlines(),
+            sh('find build/package/ -type f ! -name "SHA256*" -printf "%P: OK\\n"').splitlines(),
+        )
 
     @needs('git', 'gpg', 'gpgv')
     def test_release_command_builds_the_given_commit_and_signs_it(self):
         """Runs tools/dev release in a small repository, whose tools/package only copies the README."""
         private = ['env', f'HOME={self.work}', f'GNUPGHOME={self.work}/keys']
         self.addCleanup(sh, 'gpgconf --kill all', private)
-        sh(f"""rm build/package; mkdir -m 700 keys docs tools tools/commands
+        sh(
+            f"""rm build/package; mkdir -m 700 keys docs tools tools/commands
                cp {ROOT}/tools/dev tools; cp {ROOT}/tools/commands/release tools/commands
                gpg --batch --passphrase '' --quick-generate-key signer ed25519; gpg --export >signer.gpg
                echo 'install -D -t build/package README.md; cd build/package; sha256sum README.md >SHA256SUMS' >tools/package
@@ -150,11 +202,21 @@ class PackageTest(unittest.TestCase):
                commit() {{ git add CMakeLists.txt README.md docs tools; git commit -m $1; git branch $1; }}
                echo 'project(mainstay VERSION 1.2.3)' >CMakeLists.txt; echo 3.7.4-mainstay.1.2.3 >README.md; commit undescribed
                echo '## 1.2.3' >docs/changelog.md; commit good
-               echo 3.7.4-mainstay.1.2.2 >README.md; commit stale""", private)
-        sh('tools/dev release good; grep 1.2.3 build/package/README.md; test ! -e build/package/SHA256SUMS.asc', private)
+               echo 3.7.4-mainstay.1.2.2 >README.md; commit stale""",
+            private,
+        )
+        sh(
+            'tools/dev release good; grep 1.2.3 build/package/README.md; test ! -e build/package/SHA256SUMS.asc',
+            private,
+        )
         sh('tools/dev release --sign signer good', private)
-        for arguments, error in (('undescribed', 'no section'), ('stale', 'README.md:1'), ('missing', 'not a commit'),
-                                 ('--sign stranger good', 'cannot sign'), ('good --sign signer', 'usage')):
+        for arguments, error in (
+            ('undescribed', 'no section'),
+            ('stale', 'README.md:1'),
+            ('missing', 'not a commit'),
+            ('--sign stranger good', 'cannot sign'),
+            ('good --sign signer', 'usage'),
+        ):
             self.assertIn(error, sh(f'! tools/dev release {arguments} 2>&1', private))
         sh(documented('Verify the files'), private)
         for forgery in ('echo >>README.md', 'sha256sum README.md >SHA256SUMS'):
@@ -165,7 +227,8 @@ class PackageTest(unittest.TestCase):
     def test_debian_package_serves_and_survives_upgrade_and_purge(self):
         inside = self.booted_debian()
         sh(documented('Debian and systemd'), inside)
-        sh("""pid() { systemctl show -P MainPID mainstay; }
+        sh(
+            """pid() { systemctl show -P MainPID mainstay; }
               before=$(pid)
               test "$(stat -c %U /proc/$before/.)" = mainstay
               mainstayctl defrag; mainstayctl snapshot save /tmp/saved; test $(pid) = $before
@@ -174,37 +237,54 @@ class PackageTest(unittest.TestCase):
               echo ETCD_LOG_OUTPUTS=systemd/journal >>/etc/default/mainstay
               dpkg-deb -R build/package/mainstay_*_amd64.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next
               apt-get install -y ./next.deb
-              test $(pid) != $before; mainstayctl get greeting | grep hello""", inside)
-        eventually('journalctl _TRANSPORT=journal PACKAGE=mainstay PRIORITY=6 | grep "ready to serve"', inside)
-        sh("""apt-get remove -y mainstay; test "$(systemctl is-active mainstay)" = inactive
+              test $(pid) != $before; mainstayctl get greeting | grep hello""",
+            inside,
+        )
+        eventually(
+            'journalctl _TRANSPORT=journal PACKAGE=mainstay PRIORITY=6 | grep "ready to serve"',
+            inside,
+        )
+        sh(
+            """apt-get remove -y mainstay; test "$(systemctl is-active mainstay)" = inactive
               find /var/lib/mainstay -type f | xargs cksum >sums
               apt-get purge -y mainstay; test ! -e /etc/default/mainstay; id mainstay
               find /var/lib/mainstay -type f | xargs cksum | cmp - sums
               apt-get install -y ./build/package/mainstay_*_amd64.deb; test "$(systemctl is-active mainstay)" = inactive
               systemctl enable --now mainstay
               apt-get install -y ./build/package/*_{amd64,all}.deb; test "$(systemctl is-active etcd)" = inactive
-              etcdctl get greeting | grep hello""", inside)
+              etcdctl get greeting | grep hello""",
+            inside,
+        )
 
     @needs('systemd-nspawn')
     def test_debian_package_replaces_etcd_3_4_and_can_be_rolled_back(self):
         inside = self.booted_debian('etcd-server', 'etcd-client')
-        sh("""apt-get install -y etcd-server etcd-client; etcdctl put greeting hello
-              echo DAEMON_ARGS=--quota-backend-bytes=123456789 >>/etc/default/etcd""", inside)
+        sh(
+            """apt-get install -y etcd-server etcd-client; etcdctl put greeting hello
+              echo DAEMON_ARGS=--quota-backend-bytes=123456789 >>/etc/default/etcd""",
+            inside,
+        )
         sh(documented('In place of etcd 3.4'), inside)
-        sh("""apt-get purge -y etcd-server; systemctl is-enabled etcd; systemctl restart etcd
+        sh(
+            """apt-get purge -y etcd-server; systemctl is-enabled etcd; systemctl restart etcd
               etcd --version | grep Mainstay; etcdctl endpoint status -w json | grep 123456789
               etcdctl get greeting | grep hello
               echo ETCD_DATA_DIR=/var/lib/etcd/default-3.4 >>/etc/default/etcd
               apt-get install -y -o Dpkg::Options::=--force-confold etcd-server etcd-client
               apt-get purge -y mainstay-etcd mainstay; test -d /var/lib/etcd/default/member
-              systemctl is-enabled etcd; systemctl restart etcd; etcdctl get greeting | grep hello""", inside)
+              systemctl is-enabled etcd; systemctl restart etcd; etcdctl get greeting | grep hello""",
+            inside,
+        )
 
     @needs('systemd-nspawn', 'etcd')
     def test_debian_package_takes_over_a_newer_etcd(self):
         inside = self.booted_debian('etcd-server', 'etcd-client')
         shutil.copy(shutil.which('etcd'), 'root/newer')
-        sh("""apt-get install -y etcd-server etcd-client; systemctl stop etcd; rm -r /var/lib/etcd/default
-              mv newer /usr/bin/etcd; systemctl start etcd; etcdctl put greeting hello""", inside)
+        sh(
+            """apt-get install -y etcd-server etcd-client; systemctl stop etcd; rm -r /var/lib/etcd/default
+              mv newer /usr/bin/etcd; systemctl start etcd; etcdctl put greeting hello""",
+            inside,
+        )
         sh(documented("In place of Debian's etcd"), inside)
         sh('etcd --version | grep Mainstay; etcdctl get greeting | grep hello', inside)
 
@@ -212,20 +292,28 @@ class PackageTest(unittest.TestCase):
     def test_rpm_package_serves_and_survives_upgrade_and_removal(self):
         inside = self.booted_debian('rpm')
         # Debian's RPM database does not know that systemd is installed.
-        sh("""apt-get install -y --no-install-recommends rpm; rpm --install --nodeps build/package/*.x86_64.rpm
+        sh(
+            """apt-get install -y --no-install-recommends rpm; rpm --install --nodeps build/package/*.x86_64.rpm
               rpm --verify --nodeps mainstay
-              test "$(systemctl is-active mainstay) $(systemctl is-enabled mainstay)" = 'inactive disabled'""", inside)
-        self.assertEqual(set(sh('rpm -qR mainstay | grep -v ^rpmlib', inside).split()), {'/bin/sh', 'systemd'})
+              test "$(systemctl is-active mainstay) $(systemctl is-enabled mainstay)" = 'inactive disabled'""",
+            inside,
+        )
+        self.assertEqual(
+            set(sh('rpm -qR mainstay | grep -v ^rpmlib', inside).split()), {'/bin/sh', 'systemd'}
+        )
         sh(documented('RPM'), inside)
         # A reinstallation runs the same scripts as an upgrade.
-        sh("""test "$(stat -c %U /proc/$(systemctl show -P MainPID mainstay)/.)" = mainstay
+        sh(
+            """test "$(stat -c %U /proc/$(systemctl show -P MainPID mainstay)/.)" = mainstay
               echo ETCD_QUOTA_BACKEND_BYTES=123456789 >>/etc/default/mainstay
               rpm --reinstall --nodeps build/package/*.x86_64.rpm
               systemctl is-enabled mainstay; mainstayctl endpoint status -w json | grep 123456789
               rpm --erase mainstay; test "$(systemctl is-active mainstay)" = inactive; id mainstay
               test ! -L /etc/systemd/system/multi-user.target.wants/mainstay.service
               rpm --install --nodeps build/package/*.x86_64.rpm; systemctl start mainstay
-              mainstayctl get greeting | grep hello""", inside)
+              mainstayctl get greeting | grep hello""",
+            inside,
+        )
 
     @needs('systemd-nspawn')
     def test_archive_as_a_service(self):
@@ -243,7 +331,9 @@ class PackageTest(unittest.TestCase):
         sh('mkdir etcd/etc; echo 127.0.0.1 localhost >etcd/etc/hosts')
         self.background('member', ['chroot', 'etcd', '/etcd'])
         eventually('chroot etcdctl /etcdctl put a b')
-        sh('chroot etcdctl /etcdctl snapshot save saved; mv etcdctl/saved etcdutl; chroot etcdutl /etcdutl snapshot status saved')
+        sh(
+            'chroot etcdctl /etcdctl snapshot save saved; mv etcdctl/saved etcdutl; chroot etcdutl /etcdutl snapshot status saved'
+        )
 
     def archive(self, root):
         inside = self.debian(root)
@@ -253,7 +343,10 @@ class PackageTest(unittest.TestCase):
         self.background('member', [*inside, 'etcd'])
         self.background('proxy', [*inside, 'etcd', 'grpc-proxy', 'start'])
         eventually('etcdctl --endpoints=localhost:23790 put a b', inside)
-        sh('mainstayctl snapshot save saved; mainstayutl snapshot restore saved --data-dir restored', inside)
+        sh(
+            'mainstayctl snapshot save saved; mainstayutl snapshot restore saved --data-dir restored',
+            inside,
+        )
 
     def test_archive_in_debian_12(self):
         self.archive(ARGS.debian12)
@@ -264,24 +357,54 @@ class PackageTest(unittest.TestCase):
 
     def test_proxies_use_only_discovered_members_with_a_certificate_for_the_domain(self):
         self.archive(ARGS.debian12)
-        records = [(f'_{service}._tcp.{domain}', SRV, struct.pack('>3H', 0, 0, port) + dns_name('localhost'))
-                   for service, port in (('etcd-client', 2379), ('etcd-client-ssl', 23791)) for domain in ('m1', 'm2')]
+        records = [
+            (
+                f'_{service}._tcp.{domain}',
+                SRV,
+                struct.pack('>3H', 0, 0, port) + dns_name('localhost'),
+            )
+            for service, port in (('etcd-client', 2379), ('etcd-client-ssl', 23791))
+            for domain in ('m1', 'm2')
+        ]
         self.enterContext(dns_server(records, port=53))
-        sh('build/release/bin/mainstayutl cert server m1 m1 --out root; echo nameserver 127.0.0.1 >root/etc/resolv.conf')
-        self.background('tls', ['chroot', 'root', 'etcd', 'grpc-proxy', 'start', '--listen-addr=127.0.0.1:23791',
-                                '--cert-file=server.crt', '--key-file=server.key'])
+        sh(
+            'build/release/bin/mainstayutl cert server m1 m1 --out root; echo nameserver 127.0.0.1 >root/etc/resolv.conf'
+        )
+        self.background(
+            'tls',
+            [
+                'chroot',
+                'root',
+                'etcd',
+                'grpc-proxy',
+                'start',
+                '--listen-addr=127.0.0.1:23791',
+                '--cert-file=server.crt',
+                '--key-file=server.key',
+            ],
+        )
         eventually('grep started tls.log')
-        for flags, used in (('m1', 'https://localhost:23791'), ('m2', '127.0.0.1:2379'),
-                            ('m2 --insecure-discovery', 'https://localhost:23791,http://localhost:2379')):
-            self.background('gateway', (f'chroot root etcd gateway start --listen-addr=127.0.0.1:{24000 + len(used)} '
-                                        f'--trusted-ca-file=ca.crt --discovery-srv={flags}').split())
+        for flags, used in (
+            ('m1', 'https://localhost:23791'),
+            ('m2', '127.0.0.1:2379'),
+            ('m2 --insecure-discovery', 'https://localhost:23791,http://localhost:2379'),
+        ):
+            self.background(
+                'gateway',
+                (
+                    f'chroot root etcd gateway start --listen-addr=127.0.0.1:{24000 + len(used)} '
+                    f'--trusted-ca-file=ca.crt --discovery-srv={flags}'
+                ).split(),
+            )
             eventually('grep ready gateway.log')
             self.assertEqual(json.loads(sh('grep ready gateway.log'))['endpoints'], used)
 
     def test_cmake_install(self):
         self.overlay('/opt', '/opt')
         sh(documented('From a build'))
-        sh('grep -x ExecStart=/opt/mainstay/bin/mainstay /opt/mainstay/lib/systemd/system/mainstay.service')
+        sh(
+            'grep -x ExecStart=/opt/mainstay/bin/mainstay /opt/mainstay/lib/systemd/system/mainstay.service'
+        )
 
     @needs('skopeo', 'umoci')
     def test_image_size(self):
@@ -293,8 +416,13 @@ class PackageTest(unittest.TestCase):
     def unpack_all(self, arch):
         """Unpacks each artifact into a directory below `arch`. Returns the patterns of their names, by directory."""
         cpu = {'amd64': 'x86_64', 'arm64': 'aarch64'}[arch]
-        names = {'archive': f'etcd-v*-{arch}.tar.gz', 'deb': f'mainstay_*_{arch}.deb', 'deb-etcd': '*_all.deb', 'rpm': f'*.{cpu}.rpm',
-                 'image': f'*-image-{arch}'}
+        names = {
+            'archive': f'etcd-v*-{arch}.tar.gz',
+            'deb': f'mainstay_*_{arch}.deb',
+            'deb-etcd': '*_all.deb',
+            'rpm': f'*.{cpu}.rpm',
+            'image': f'*-image-{arch}',
+        }
         sh(f"""mkdir -p {arch}/{{archive,rpm}}; cd {arch}
                tar -xzf {PACKAGES}/{names['archive']} -C archive --strip-components=1
                dpkg-deb -x {PACKAGES}/{names['deb']} deb; dpkg-deb -x {PACKAGES}/{names['deb-etcd']} deb-etcd
@@ -306,17 +434,27 @@ class PackageTest(unittest.TestCase):
         """Checks that the artifacts of one architecture have the same static programs, and correct bills of materials."""
         sources = {}
         for directory, name in self.unpack_all(arch).items():
-            document, = pathlib.Path(arch, directory).rglob('sbom.spdx.json')
+            (document,) = pathlib.Path(arch, directory).rglob('sbom.spdx.json')
             sh(f'cmp {document} build/package/{name}.spdx.json')
             sources[directory] = set(re.findall(r'built package from: (\S+)', document.read_text()))
-            self.assertLessEqual(set(re.findall(r'arch=(\w+)', document.read_text())), {arch, 'all', 'source'})
+            self.assertLessEqual(
+                set(re.findall(r'arch=(\w+)', document.read_text())), {arch, 'all', 'source'}
+            )
         self.assertEqual(sources['deb'] & {'rocksdb', 'openssl'}, {'rocksdb'})
-        self.assertLessEqual(sources['deb'] | {'curl', 'glibc', 'grpc', 'jemalloc', 'nghttp2', 'openssl'}, sources['archive'])
+        self.assertLessEqual(
+            sources['deb'] | {'curl', 'glibc', 'grpc', 'jemalloc', 'nghttp2', 'openssl'},
+            sources['archive'],
+        )
         self.assertEqual(sources['rpm'], sources['archive'])
         self.assertEqual(sources['image'], sources['archive'] | {'base-files', 'ca-certificates'})
-        self.assertRegex(sh(f'dpkg-deb --field build/package/mainstay_*_{arch}.deb Depends'), r'libc6 .*libcurl4.*libssl3')
+        self.assertRegex(
+            sh(f'dpkg-deb --field build/package/mainstay_*_{arch}.deb Depends'),
+            r'libc6 .*libcurl4.*libssl3',
+        )
         for program in PROGRAMS:
-            sh(f'cd {arch}; cmp archive/{program} rpm/usr/bin/{program}; cmp archive/{program} image/usr/local/bin/{program}')
+            sh(
+                f'cd {arch}; cmp archive/{program} rpm/usr/bin/{program}; cmp archive/{program} image/usr/local/bin/{program}'
+            )
         self.assertEqual(sh(f'find {arch}/archive {arch}/image -type l'), '')
         self.assertIn(f'linux/{arch}', sh(f'{emulator} {arch}/archive/etcd --version'))
         self.own_network()
@@ -334,8 +472,14 @@ class PackageTest(unittest.TestCase):
     @needs('gdb', 'rpm2archive', 'skopeo', 'umoci')
     def test_gdb_finds_the_debug_symbols(self):
         def places_of_main():
-            return [sh(f'gdb -nx -batch -ex "info line main" -ex echo amd64/{package}/usr/bin/{program} 2>&1')
-                    for package in ('deb', 'rpm') for program in PROGRAMS]
+            return [
+                sh(
+                    f'gdb -nx -batch -ex "info line main" -ex echo amd64/{package}/usr/bin/{program} 2>&1'
+                )
+                for package in ('deb', 'rpm')
+                for program in PROGRAMS
+            ]
+
         self.unpack_all('amd64')
         self.overlay('/usr/lib', '/usr/lib')
         self.assertNotIn('main.cc', ''.join(places_of_main()))
@@ -346,22 +490,52 @@ class PackageTest(unittest.TestCase):
     @needs('trivy', 'pyspdxtools')
     def test_a_scanner_finds_the_same_packages_in_the_image_and_in_its_bill_of_materials(self):
         def scan(source):
-            report = json.loads(sh(f'trivy {source} --cache-dir cache --scanners license --list-all-pkgs --format json'))
+            report = json.loads(
+                sh(
+                    f'trivy {source} --cache-dir cache --scanners license --list-all-pkgs --format json'
+                )
+            )
             self.assertEqual(report['Metadata']['OS']['Family'], 'debian')
-            return {(package['Name'], package['SrcName']) for result in report['Results'] for package in result.get('Packages', [])}
+            return {
+                (package['Name'], package['SrcName'])
+                for result in report['Results']
+                for package in result.get('Packages', [])
+            }
+
         sh('for document in build/package/*.spdx.json; do pyspdxtools -i $document; done')
         in_image = scan('image --input build/package/image')
-        self.assertLessEqual({('librocksdb-dev', 'rocksdb'), ('libssl-dev', 'openssl'), ('curl', 'curl')}, in_image)
+        self.assertLessEqual(
+            {('librocksdb-dev', 'rocksdb'), ('libssl-dev', 'openssl'), ('curl', 'curl')}, in_image
+        )
         self.assertEqual(in_image, scan('sbom build/package/*-image-amd64.spdx.json'))
 
     @needs('skopeo', 'umoci')
     def test_image_starts_as_any_user(self):
         process = self.image()
         *_, root = inside = self.container('any', '4711:4711', {process['cwd']: 'data'})
-        member = self.background('member', ['unshare', '-R', root, '-w', process['cwd'], '-S', '4711', '-G', '4711', *process['args']])
+        member = self.background(
+            'member',
+            [
+                'unshare',
+                '-R',
+                root,
+                '-w',
+                process['cwd'],
+                '-S',
+                '4711',
+                '-G',
+                '4711',
+                *process['args'],
+            ],
+        )
         eventually(f'{" ".join(inside)} etcdctl put a b')
-        sh(f'{" ".join(inside)} etcdctl snapshot save {process["cwd"]}/saved; curl -f localhost:2379/metrics')
-        self.assertIn('q quit', sh(f'echo q | TERM=xterm script -qec "{" ".join(inside)} mainstayctl top" /dev/null'))
+        sh(
+            f'{" ".join(inside)} etcdctl snapshot save {process["cwd"]}/saved; curl -f localhost:2379/metrics'
+        )
+        self.assertIn(
+            'q quit',
+            sh(f'echo q | TERM=xterm script -qec "{" ".join(inside)} mainstayctl top" /dev/null'),
+        )
         self.assertEqual(member.stop(), -signal.SIGTERM)
 
     @needs('skopeo', 'umoci', 'docker-compose')
@@ -370,33 +544,61 @@ class PackageTest(unittest.TestCase):
         printed = sh('PATH=$PWD/build/release/bin:$PATH\n' + documented('Compose'))
         services = yaml.safe_load(re.sub(r'(?m)^Created .*', '', printed))['services']
         for name, service in services.items():
-            self.assertIn(f'docker-daemon:{service["image"]}\n', (ROOT / 'docs/operations/install.md').read_text())
+            self.assertIn(
+                f'docker-daemon:{service["image"]}\n',
+                (ROOT / 'docs/operations/install.md').read_text(),
+            )
             # Compose 1 prints a volume as "source:target", and Compose 2 as a mapping.
-            pairs = [v.split(':')[:2] if isinstance(v, str) else (v['source'], v['target']) for v in service['volumes']]
+            pairs = [
+                v.split(':')[:2] if isinstance(v, str) else (v['source'], v['target'])
+                for v in service['volumes']
+            ]
             volumes = {target: os.path.join('volumes', source) for source, target in pairs}
             inside = self.container(name, '4711:4711', volumes)
-            settings = {key: value.replace('0.0.0.0', f'127.0.0.{name[1]}') for key, value in service['environment'].items()}
+            settings = {
+                key: value.replace('0.0.0.0', f'127.0.0.{name[1]}')
+                for key, value in service['environment'].items()
+            }
             # The members share one network here, so each of them listens on its own address.
-            settings |= {f'ETCD_LISTEN_{side}_URLS': f'https://127.0.0.{name[1]}:{port}'
-                         for side, port in (('CLIENT', 2379), ('PEER', 2380))}
+            settings |= {
+                f'ETCD_LISTEN_{side}_URLS': f'https://127.0.0.{name[1]}:{port}'
+                for side, port in (('CLIENT', 2379), ('PEER', 2380))
+            }
             self.background(name, [*inside, '/usr/local/bin/etcd'], env=settings)
         eventually(' '.join([*inside, *service['healthcheck']['test'][1:], '--cluster']))
-        curl = 'cd deploy/compose/certs/admin; curl -f --cacert ca.crt https://127.0.0.1:%d/version %s'
+        curl = (
+            'cd deploy/compose/certs/admin; curl -f --cacert ca.crt https://127.0.0.1:%d/version %s'
+        )
         own = '--cert client.crt --key client.key'
-        self.assertEqual([bool(sh(curl % case, check=False)) for case in ((2379, own), (2379, ''), (2380, own))], [True, False, False])
+        self.assertEqual(
+            [bool(sh(curl % case, check=False)) for case in ((2379, own), (2379, ''), (2380, own))],
+            [True, False, False],
+        )
 
     @needs('skopeo', 'umoci', 'kubectl', 'kube-apiserver')
     def test_static_pod(self):
         self.image()
         pod = yaml.safe_load(sh('cat deploy/kubernetes/etcd.yaml'))['spec']['containers'][0]
-        sh('build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; echo secret,admin,1,system:masters >tokens')
-        self.background('member', self.container('pod', '0:0', {v['mountPath']: v['name'] for v in pod['volumeMounts']}) + pod['command'])
+        sh(
+            'build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; echo secret,admin,1,system:masters >tokens'
+        )
+        self.background(
+            'member',
+            self.container('pod', '0:0', {v['mountPath']: v['name'] for v in pod['volumeMounts']})
+            + pod['command'],
+        )
         for probe in ('startup', 'liveness', 'readiness'):
-            eventually(f'curl -f 127.0.0.1:{pod["ports"][0]["containerPort"]}{pod[probe + "Probe"]["httpGet"]["path"]}')
-        self.background('api', """kube-apiserver --etcd-servers=https://127.0.0.1:2379 --etcd-cafile=ca.crt --etcd-certfile=peer.crt
+            eventually(
+                f'curl -f 127.0.0.1:{pod["ports"][0]["containerPort"]}{pod[probe + "Probe"]["httpGet"]["path"]}'
+            )
+        self.background(
+            'api',
+            """kube-apiserver --etcd-servers=https://127.0.0.1:2379 --etcd-cafile=ca.crt --etcd-certfile=peer.crt
             --etcd-keyfile=peer.key --tls-cert-file=peer.crt --tls-private-key-file=peer.key --advertise-address=10.0.0.1
             --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=../tokens --service-account-issuer=test
-            --service-account-key-file=peer.crt --service-account-signing-key-file=peer.key""".split(), cwd='etcd-certs')
+            --service-account-key-file=peer.crt --service-account-signing-key-file=peer.key""".split(),
+            cwd='etcd-certs',
+        )
         eventually('curl -fk -H "Authorization: Bearer secret" https://127.0.0.1:6443/readyz')
         self.overlay('/etc', '/etc')
         sh(f"""kubectl() {{ HOME=$PWD command kubectl -s https://127.0.0.1:6443 --certificate-authority etcd-certs/ca.crt \\
@@ -411,21 +613,37 @@ class PackageTest(unittest.TestCase):
     def test_monitoring(self):
         sh(documented('Monitoring'))
         panels = json.loads(sh('cat deploy/monitoring/dashboard.json'))['panels']
-        rules = [{'record': f'panel{panel["id"]}{query["refId"]}', 'expr': query['expr'].replace('$__rate_interval', '1m')}
-                 for panel in panels for query in panel['targets']]
-        pathlib.Path('queries.yaml').write_text(json.dumps({'groups': [{'name': 'dashboard', 'rules': rules}]}))
+        rules = [
+            {
+                'record': f'panel{panel["id"]}{query["refId"]}',
+                'expr': query['expr'].replace('$__rate_interval', '1m'),
+            }
+            for panel in panels
+            for query in panel['targets']
+        ]
+        pathlib.Path('queries.yaml').write_text(
+            json.dumps({'groups': [{'name': 'dashboard', 'rules': rules}]})
+        )
         sh('promtool check rules queries.yaml')
 
 
 if os.getpid() != 1:
-    os.execvp('unshare', ['unshare', '--mount', '--pid', '--kill-child', '--mount-proc', *sys.orig_argv])
+    os.execvp(
+        'unshare', ['unshare', '--mount', '--pid', '--kill-child', '--mount-proc', *sys.orig_argv]
+    )
 os.environ.pop('TMPDIR', None)  # That directory does not exist in the Debian root directories.
-os.environ.update(DEBIAN_FRONTEND='noninteractive', LC_ALL='C.UTF-8', no_proxy='127.0.0.1,localhost,m1,m2,m3',
-                  PATH=os.environ['PATH'] + ':/usr/local/bin:/usr/sbin')
+os.environ.update(
+    DEBIAN_FRONTEND='noninteractive',
+    LC_ALL='C.UTF-8',
+    no_proxy='127.0.0.1,localhost,m1,m2,m3',
+    PATH=os.environ['PATH'] + ':/usr/local/bin:/usr/sbin',
+)
 result = unittest.main(argv=['run', '-v', *(f'-k={text}' for text in ARGS.k)], exit=False).result
 if result.skipped:
     print('cannot run:', '; '.join(sorted({f'a test {reason}' for _, reason in result.skipped})))
 if not result.wasSuccessful() or result.skipped:
     sys.exit(77 if result.wasSuccessful() else 1)
 assert result.testsRun, f'no test matches {ARGS.k}'
-assert ARGS.k or not not_yet_run, f'no check runs these sections of docs/operations/install.md: {not_yet_run}'
+assert ARGS.k or not not_yet_run, (
+    f'no check runs these sections of docs/operations/install.md: {not_yet_run}'
+)

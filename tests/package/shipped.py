@@ -3,6 +3,7 @@
 Runs ctest's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked archive. The
 tests and their helper programs come from build/release, where the targets all and static_programs must be built.
 """
+
 import json
 import pathlib
 import shutil
@@ -33,16 +34,27 @@ def copy_programs(source):
 
 def definitions():
     """Yields ctest's definition of each test that runs the programs, with SHIPPED as their directory."""
-    for test in json.loads(run_or_exit('ctest', '--test-dir', BUILD, '--show-only=json-v1'))['tests']:
+    for test in json.loads(run_or_exit('ctest', '--test-dir', BUILD, '--show-only=json-v1'))[
+        'tests'
+    ]:
         name, command = test['name'], test.get('command', [])
         # The simulator and the tests of the build take the directory too, but not to run these programs.
-        if str(BUILD / 'bin') not in command or name.startswith('sim_') or name in ('server_only', *NEED_LD_PRELOAD):
+        if (
+            str(BUILD / 'bin') not in command
+            or name.startswith('sim_')
+            or name in ('server_only', *NEED_LD_PRELOAD)
+        ):
             continue
         # The hardening test needs symbol tables, so it reads the static binaries from before they were stripped.
         directory = BUILD / 'static/bin' if name == 'hardening' else SHIPPED
-        words = ' '.join(f'[[{directory if word == str(BUILD / "bin") else word}]]' for word in command)
-        properties = ' '.join(f'{each["name"]} [[{each["value"]}]]' for each in test['properties']
-                              if each['name'] in ('COST', 'PROCESSORS', 'RUN_SERIAL', 'TIMEOUT', 'WORKING_DIRECTORY'))
+        words = ' '.join(
+            f'[[{directory if word == str(BUILD / "bin") else word}]]' for word in command
+        )
+        properties = ' '.join(
+            f'{each["name"]} [[{each["value"]}]]'
+            for each in test['properties']
+            if each['name'] in ('COST', 'PROCESSORS', 'RUN_SERIAL', 'TIMEOUT', 'WORKING_DIRECTORY')
+        )
         yield f'add_test({name} {words})\nset_tests_properties({name} PROPERTIES {properties})\n'
 
 
@@ -51,6 +63,10 @@ if __name__ == '__main__':
         sys.exit(__doc__)
     copy_programs(pathlib.Path(sys.argv[1]))
     (SHIPPED / 'CTestTestfile.cmake').write_text(''.join(definitions()))
-    status = subprocess.run(['ctest', '--test-dir', SHIPPED, '--output-on-failure', '--no-tests=error', *sys.argv[2:]]).returncode
-    print(f'The static binaries {"failed" if status else "passed"}. Not run, because they need LD_PRELOAD: {", ".join(NEED_LD_PRELOAD)}.')
+    status = subprocess.run(
+        ['ctest', '--test-dir', SHIPPED, '--output-on-failure', '--no-tests=error', *sys.argv[2:]]
+    ).returncode
+    print(
+        f'The static binaries {"failed" if status else "passed"}. Not run, because they need LD_PRELOAD: {", ".join(NEED_LD_PRELOAD)}.'
+    )
     sys.exit(status)

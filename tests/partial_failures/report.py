@@ -11,6 +11,7 @@ These columns need an explanation. Their times are in seconds.
   l.*     The same figures for the local clients, each of which uses only one member.
   stall   The longest time for which the test itself did not run. If it is near 1, use fewer --jobs.
 """
+
 import collections
 
 MAX_VIOLATIONS = 10  # One lost write can cause thousands of further violations.
@@ -23,12 +24,21 @@ def _table(title, header, rows):
         return ''
     lines = [[str(cell) for cell in row] for row in [header, *rows]]
     widths = [max(map(len, column)) for column in zip(*lines)]
-    return f'\n{title}\n' + ''.join('  '.join(map(str.ljust, line, widths)).rstrip() + '\n' for line in lines)
+    return f'\n{title}\n' + ''.join(
+        '  '.join(map(str.ljust, line, widths)).rstrip() + '\n' for line in lines
+    )
 
 
 def scenario_list(scenarios, goals):
     """Returns a table that describes the scenarios and names their goals."""
-    rows = [[s['name'], ', '.join(goal['name'] for goal in goals if s['name'] in goal['scenarios']), s['about']] for s in scenarios]
+    rows = [
+        [
+            s['name'],
+            ', '.join(goal['name'] for goal in goals if s['name'] in goal['scenarios']),
+            s['about'],
+        ]
+        for s in scenarios
+    ]
     return _table(f'{len(scenarios)} scenarios', ['scenario', 'goals', 'fault'], rows)
 
 
@@ -39,8 +49,14 @@ def progress(result):
         counts = {'acknowledged_writes': result['acknowledged_writes'], **result['effects']}
         if 'held_disk_calls' in counts:
             counts['held_disk_calls'] = sum(counts['held_disk_calls'].values())
-        return line + 'safe; ' + ', '.join(f'{name.replace("_", " ")}: {count}' for name, count in counts.items())
-    reasons = result.get('violations', [])[:MAX_VIOLATIONS] + ([result['error']] if 'error' in result else [])
+        return (
+            line
+            + 'safe; '
+            + ', '.join(f'{name.replace("_", " ")}: {count}' for name, count in counts.items())
+        )
+    reasons = result.get('violations', [])[:MAX_VIOLATIONS] + (
+        [result['error']] if 'error' in result else []
+    )
     return line + result['outcome'].upper() + ''.join(f'\n    {reason}' for reason in reasons)
 
 
@@ -53,7 +69,10 @@ def count_goals(results, goals):
     counts = {server: {} for server in _servers(results)}
     for goal in goals:
         for result in results:
-            if result['scenario'] in goal['scenarios'] and result['outcome'] not in ('not applicable', 'cannot run'):
+            if result['scenario'] in goal['scenarios'] and result['outcome'] not in (
+                'not applicable',
+                'cannot run',
+            ):
                 count = counts[result['server']].setdefault(goal['name'], {'met': 0, 'ran': 0})
                 count['ran'] += 1
                 count['met'] += result.get('goals', {}).get(goal['name'], False)
@@ -64,9 +83,14 @@ def last_line(results, goals):
     """Returns a summary such as "mainstay: 49 of 49 safe, hidden 9 of 22, contained 0 of 18"."""
     parts = []
     for server, counts in count_goals(results, goals).items():
-        outcomes = collections.Counter(result['outcome'] for result in results if result['server'] == server)
+        outcomes = collections.Counter(
+            result['outcome'] for result in results if result['server'] == server
+        )
         total = outcomes.total() - outcomes['not applicable']
-        texts = [f'{outcomes.pop("safe", 0)} of {total} safe', *(f'{count} {outcome}' for outcome, count in sorted(outcomes.items()))]
+        texts = [
+            f'{outcomes.pop("safe", 0)} of {total} safe',
+            *(f'{count} {outcome}' for outcome, count in sorted(outcomes.items())),
+        ]
         texts += [f'{name} {count["met"]} of {count["ran"]}' for name, count in counts.items()]
         parts.append(f'{server}: {", ".join(texts)}')
     return '; '.join(parts)
@@ -79,64 +103,151 @@ def _failed(client):
 def _client_row(result):
     *local, every = result['clients']
     lost = collections.Counter(every['lost_leases'])
-    return [result['scenario'], result['server'], ','.join(name for name, met in result.get('goals', {}).items() if met) or '-',
-            f'{every["failed_writes"]}/{every["writes"]}', f'{every["failed_reads"]}/{every["reads"]}', every['hung'],
-            f'{1000 * every["write_p50"]:.0f}', f'{1000 * every["write_p99"]:.0f}',
-            *(f'{every[field]:.1f}' for field in ('pause', 'watch_delay', 'recovery')),
-            ','.join(f'{count}x{ttl}s' for ttl, count in lost.items()) or '-',
-            ','.join(str(_failed(client)) for client in local), sum(client['hung'] for client in local),
-            sum(len(client['lost_leases']) for client in local)]
+    return [
+        result['scenario'],
+        result['server'],
+        ','.join(name for name, met in result.get('goals', {}).items() if met) or '-',
+        f'{every["failed_writes"]}/{every["writes"]}',
+        f'{every["failed_reads"]}/{every["reads"]}',
+        every['hung'],
+        f'{1000 * every["write_p50"]:.0f}',
+        f'{1000 * every["write_p99"]:.0f}',
+        *(f'{every[field]:.1f}' for field in ('pause', 'watch_delay', 'recovery')),
+        ','.join(f'{count}x{ttl}s' for ttl, count in lost.items()) or '-',
+        ','.join(str(_failed(client)) for client in local),
+        sum(client['hung'] for client in local),
+        sum(len(client['lost_leases']) for client in local),
+    ]
 
 
 def _cluster_row(result):
     health = result.get('health', {})
-    return [result['scenario'], result['server'], result['elections'], result['leader'], result['peer_bytes_per_second'] // 1000,
-            f'{result["stall"]:.1f}', *(health.get('checks', {}).get(name, '') for name in ('readyz', 'livez', 'grpc', 'can-stop')),
-            health.get('status', '').partition(';')[0], ','.join(sorted({finding['check'] for finding in health.get('doctor', [])}))]
+    return [
+        result['scenario'],
+        result['server'],
+        result['elections'],
+        result['leader'],
+        result['peer_bytes_per_second'] // 1000,
+        f'{result["stall"]:.1f}',
+        *(
+            health.get('checks', {}).get(name, '')
+            for name in ('readyz', 'livez', 'grpc', 'can-stop')
+        ),
+        health.get('status', '').partition(';')[0],
+        ','.join(sorted({finding['check'] for finding in health.get('doctor', [])})),
+    ]
 
 
 def worse_than_etcd(results):
     """Returns the scenarios in which more requests of the client with every endpoint failed on Mainstay than on etcd."""
-    failed = {(result['scenario'], result['server']): _failed(result['clients'][-1]) for result in results if 'clients' in result}
-    return sorted(name for (name, server), count in failed.items() if server == 'mainstay' and count > failed.get((name, 'etcd'), count))
+    failed = {
+        (result['scenario'], result['server']): _failed(result['clients'][-1])
+        for result in results
+        if 'clients' in result
+    }
+    return sorted(
+        name
+        for (name, server), count in failed.items()
+        if server == 'mainstay' and count > failed.get((name, 'etcd'), count)
+    )
 
 
 def judge_beside_etcd(result, etcd):
     """Adds the goal NO_WORSE to a result, if both runs were safe. The margin covers the chance in elections and lost packets."""
     if 'clients' in result and 'clients' in etcd:
-        result.setdefault('goals', {})[NO_WORSE] = _failed(result['clients'][-1]) <= 1.5 * _failed(etcd['clients'][-1]) + 10
+        result.setdefault('goals', {})[NO_WORSE] = (
+            _failed(result['clients'][-1]) <= 1.5 * _failed(etcd['clients'][-1]) + 10
+        )
 
 
 def missed_goals(result):
     """Returns the names of the goals that a result of Mainstay misses. Nothing is demanded of etcd."""
-    return [name for name, met in result.get('goals', {}).items() if not met and result['server'] == 'mainstay']
+    return [
+        name
+        for name, met in result.get('goals', {}).items()
+        if not met and result['server'] == 'mainstay'
+    ]
 
 
 def misses(results):
     """Returns a line for each goal that Mainstay missed, and for each fault that etcd contained better."""
-    lines = [f'{result["scenario"]}: the goal {name}' for result in results for name in missed_goals(result)]
+    lines = [
+        f'{result["scenario"]}: the goal {name}'
+        for result in results
+        for name in missed_goals(result)
+    ]
     containable = [result for result in results if 'contained' in result.get('goals', {})]
-    return sorted(lines + [f'{name}: more requests failed than on etcd' for name in worse_than_etcd(containable)])
+    return sorted(
+        lines
+        + [f'{name}: more requests failed than on etcd' for name in worse_than_etcd(containable)]
+    )
 
 
 def tables(results, goals):
     """Returns the tables for the safe scenarios, followed by the counts for each goal."""
     servers = _servers(results)
-    safe = sorted((result for result in results if result['outcome'] == 'safe'), key=lambda r: (r['scenario'], servers.index(r['server'])))
-    header = ['scenario', 'server', 'goals met', 'writes', 'reads', 'hung', 'p50', 'p99', 'pause', 'watch', 'back', 'leases',
-              'local failed', 'l.hung', 'l.leases']
+    safe = sorted(
+        (result for result in results if result['outcome'] == 'safe'),
+        key=lambda r: (r['scenario'], servers.index(r['server'])),
+    )
+    header = [
+        'scenario',
+        'server',
+        'goals met',
+        'writes',
+        'reads',
+        'hung',
+        'p50',
+        'p99',
+        'pause',
+        'watch',
+        'back',
+        'leases',
+        'local failed',
+        'l.hung',
+        'l.leases',
+    ]
     text, rest = '', safe
     for goal in goals[:2]:
         rows = [_client_row(result) for result in rest if result['scenario'] in goal['scenarios']]
         rest = [result for result in rest if result['scenario'] not in goal['scenarios']]
-        text += _table(f'What clients noticed of the faults that can be {goal["name"]}', header, rows)
+        text += _table(
+            f'What clients noticed of the faults that can be {goal["name"]}', header, rows
+        )
     text += _table('What clients noticed of the other faults', header, list(map(_client_row, rest)))
-    text += _table('What the cluster did and said (for each member: + passes, - fails, ? does not respond)',
-                   ['scenario', 'server', 'elections', 'leader', 'peer kB/s', 'stall', 'readyz', 'livez', 'grpc', 'can-stop', 'status',
-                    'doctor'], list(map(_cluster_row, safe)))
+    text += _table(
+        'What the cluster did and said (for each member: + passes, - fails, ? does not respond)',
+        [
+            'scenario',
+            'server',
+            'elections',
+            'leader',
+            'peer kB/s',
+            'stall',
+            'readyz',
+            'livez',
+            'grpc',
+            'can-stop',
+            'status',
+            'doctor',
+        ],
+        list(map(_cluster_row, safe)),
+    )
     counts = count_goals(results, goals)
-    rows = [[goal['name'], *('{met} of {ran}'.format(**counts[server][goal['name']]) if goal['name'] in counts[server] else ''
-                             for server in servers), goal['about']] for goal in goals if any(goal['name'] in c for c in counts.values())]
+    rows = [
+        [
+            goal['name'],
+            *(
+                '{met} of {ran}'.format(**counts[server][goal['name']])
+                if goal['name'] in counts[server]
+                else ''
+                for server in servers
+            ),
+            goal['about'],
+        ]
+        for goal in goals
+        if any(goal['name'] in c for c in counts.values())
+    ]
     text += _table('Goals', ['goal', *servers, 'met if'], rows)
     if len(servers) > 1:
         text += f'\nMore requests failed on Mainstay than on etcd in: {" ".join(worse_than_etcd(safe)) or "no scenario"}\n'

@@ -1,4 +1,5 @@
 """Tests how tools/dev partial_failures counts results and chooses its exit status."""
+
 import contextlib
 import io
 import pathlib
@@ -17,21 +18,48 @@ def result(scenario, server, outcome='safe', **fields):
 
 class ReportTest(unittest.TestCase):
     def test_an_unsafe_scenario_misses_its_goal_and_an_inapplicable_one_does_not_count(self):
-        results = [result('a', 'etcd', goals={'hidden': False}), result('b', 'etcd', 'not applicable'),
-                   result('a', 'mainstay', goals={'hidden': True}), result('b', 'mainstay', 'unsafe'), result('other', 'mainstay')]
-        self.assertEqual(report.last_line(results, GOALS),
-                         'mainstay: 2 of 3 safe, 1 unsafe, hidden 1 of 2; etcd: 1 of 1 safe, 1 not applicable, hidden 0 of 1')
+        results = [
+            result('a', 'etcd', goals={'hidden': False}),
+            result('b', 'etcd', 'not applicable'),
+            result('a', 'mainstay', goals={'hidden': True}),
+            result('b', 'mainstay', 'unsafe'),
+            result('other', 'mainstay'),
+        ]
+        self.assertEqual(
+            report.last_line(results, GOALS),
+            'mainstay: 2 of 3 safe, 1 unsafe, hidden 1 of 2; etcd: 1 of 1 safe, 1 not applicable, hidden 0 of 1',
+        )
 
     def test_only_scenarios_that_ran_on_both_servers_are_compared(self):
-        results = [result(name, server, clients=[{'failed_writes': 0, 'failed_reads': failed}]) for name, server, failed in [
-            ('a', 'mainstay', 2), ('a', 'etcd', 1), ('b', 'mainstay', 1), ('b', 'etcd', 1), ('c', 'mainstay', 9)]]
+        results = [
+            result(name, server, clients=[{'failed_writes': 0, 'failed_reads': failed}])
+            for name, server, failed in [
+                ('a', 'mainstay', 2),
+                ('a', 'etcd', 1),
+                ('b', 'mainstay', 1),
+                ('b', 'etcd', 1),
+                ('c', 'mainstay', 9),
+            ]
+        ]
         self.assertEqual(report.worse_than_etcd(results), ['a'])
 
     def test_only_the_misses_of_mainstay_fail_the_command(self):
-        results = [result(name, server, goals={'contained': met}, clients=[{'failed_writes': failed, 'failed_reads': 0}])
-                   for name, server, met, failed in [('a', 'mainstay', False, 16), ('a', 'etcd', False, 50),
-                                                     ('b', 'mainstay', True, 3), ('b', 'etcd', True, 0),
-                                                     ('c', 'mainstay', True, 3), ('c', 'etcd', False, 50)]]
+        results = [
+            result(
+                name,
+                server,
+                goals={'contained': met},
+                clients=[{'failed_writes': failed, 'failed_reads': 0}],
+            )
+            for name, server, met, failed in [
+                ('a', 'mainstay', False, 16),
+                ('a', 'etcd', False, 50),
+                ('b', 'mainstay', True, 3),
+                ('b', 'etcd', True, 0),
+                ('c', 'mainstay', True, 3),
+                ('c', 'etcd', False, 50),
+            ]
+        ]
         misses = report.misses(results)
         self.assertEqual(misses, ['a: the goal contained', 'b: more requests failed than on etcd'])
         with self.assertRaises(SystemExit) as raised:
@@ -39,27 +67,75 @@ class ReportTest(unittest.TestCase):
         self.assertEqual(raised.exception.code, 1)
 
     def test_only_a_disturbed_miss_is_repeated_and_only_once(self):
-        for enforce, met, stall, runs in [(True, False, 1, 2), (True, False, 0.1, 1), (True, True, 1, 1), (False, False, 1, 1)]:
-            args = types.SimpleNamespace(enforce_goals=enforce, jobs=2, fault_seconds=0, out=pathlib.Path(), servers=['mainstay'])
+        for enforce, met, stall, runs in [
+            (True, False, 1, 2),
+            (True, False, 0.1, 1),
+            (True, True, 1, 1),
+            (False, False, 1, 1),
+        ]:
+            args = types.SimpleNamespace(
+                enforce_goals=enforce,
+                jobs=2,
+                fault_seconds=0,
+                out=pathlib.Path(),
+                servers=['mainstay'],
+            )
             outcome, results = {'outcome': 'safe', 'goals': {'hidden': met}, 'stall': stall}, []
-            with unittest.mock.patch.object(run, 'run_scenario', return_value=outcome) as ran, contextlib.redirect_stdout(io.StringIO()):
+            with (
+                unittest.mock.patch.object(run, 'run_scenario', return_value=outcome) as ran,
+                contextlib.redirect_stdout(io.StringIO()),
+            ):
                 run.run_all('program', [{'name': 'a'}], [], {'mainstay': []}, args, results.append)
             self.assertEqual((ran.call_count, len(results)), (runs, 1))
 
     def test_a_compared_scenario_runs_on_etcd_too_and_may_fail_only_a_little_more(self):
-        args = types.SimpleNamespace(enforce_goals=True, jobs=2, fault_seconds=0, out=pathlib.Path(), servers=['mainstay'])
-        for counts, misses in [((0, 10), []), ((100, 160), []), ((100, 161), ['a: the goal no-worse'])]:
-            outcomes = [{'outcome': 'safe', 'clients': [{'failed_writes': count, 'failed_reads': 0}], 'stall': 0} for count in counts]
+        args = types.SimpleNamespace(
+            enforce_goals=True, jobs=2, fault_seconds=0, out=pathlib.Path(), servers=['mainstay']
+        )
+        for counts, misses in [
+            ((0, 10), []),
+            ((100, 160), []),
+            ((100, 161), ['a: the goal no-worse']),
+        ]:
+            outcomes = [
+                {
+                    'outcome': 'safe',
+                    'clients': [{'failed_writes': count, 'failed_reads': 0}],
+                    'stall': 0,
+                }
+                for count in counts
+            ]
             results = []
             with unittest.mock.patch.object(run, 'run_scenario', side_effect=outcomes):
-                run.run_all('program', [{'name': 'a'}], ['a'], {'mainstay': [], 'etcd': []}, args, results.append)
-            self.assertEqual(([result['server'] for result in results], report.misses(results)), (['etcd', 'mainstay'], misses))
+                run.run_all(
+                    'program',
+                    [{'name': 'a'}],
+                    ['a'],
+                    {'mainstay': [], 'etcd': []},
+                    args,
+                    results.append,
+                )
+            self.assertEqual(
+                ([result['server'] for result in results], report.misses(results)),
+                (['etcd', 'mainstay'], misses),
+            )
 
     def test_exit_status(self):
         run.exit_unless_passed([result('a', 'etcd'), result('b', 'etcd', 'not applicable')])
-        for outcomes, status in [(['safe', 'unsafe'], 1), (['error'], 1), (['cannot run', 'unsafe'], 1), (['safe', 'cannot run'], 77)]:
-            with self.subTest(outcomes), self.assertRaises(SystemExit) as raised, contextlib.redirect_stdout(io.StringIO()):
-                run.exit_unless_passed([result('a', 'etcd', outcome, error='no tun') for outcome in outcomes])
+        for outcomes, status in [
+            (['safe', 'unsafe'], 1),
+            (['error'], 1),
+            (['cannot run', 'unsafe'], 1),
+            (['safe', 'cannot run'], 77),
+        ]:
+            with (
+                self.subTest(outcomes),
+                self.assertRaises(SystemExit) as raised,
+                contextlib.redirect_stdout(io.StringIO()),
+            ):
+                run.exit_unless_passed(
+                    [result('a', 'etcd', outcome, error='no tun') for outcome in outcomes]
+                )
             self.assertEqual(raised.exception.code, status)
 
 

@@ -1,4 +1,5 @@
 """Makes bare Debian root directories, and runs the commands of the README in them as a new user would."""
+
 import os
 import re
 import shutil
@@ -21,10 +22,26 @@ def bare_root(version):
         shutil.rmtree(partial, ignore_errors=True)
         ROOTS.mkdir(parents=True, exist_ok=True)
         # The mount namespace keeps an interrupted debootstrap from leaving mounts behind.
-        prepare(f'installing Debian {version}', lambda: run_or_exit(
-            'unshare', '--mount', 'debootstrap', '--variant=minbase', '--include=ca-certificates', CODENAMES[version], partial, _mirror()))
+        prepare(
+            f'installing Debian {version}',
+            lambda: run_or_exit(
+                'unshare',
+                '--mount',
+                'debootstrap',
+                '--variant=minbase',
+                '--include=ca-certificates',
+                CODENAMES[version],
+                partial,
+                _mirror(),
+            ),
+        )
         # These files say how this machine reaches the mirror, for example through a proxy.
-        shutil.copytree('/etc/apt/apt.conf.d', partial / 'etc/apt/apt.conf.d', dirs_exist_ok=True, ignore=_files_with_hooks)
+        shutil.copytree(
+            '/etc/apt/apt.conf.d',
+            partial / 'etc/apt/apt.conf.d',
+            dirs_exist_ok=True,
+            ignore=_files_with_hooks,
+        )
         # Debian's installer writes this file, but debootstrap does not.
         (partial / 'etc/hosts').write_text('127.0.0.1 localhost\n::1 localhost\n')
         partial.rename(root)
@@ -34,16 +51,21 @@ def bare_root(version):
 def _mirror():
     """Returns the URL of the Debian mirror that this machine uses."""
     run_or_exit('apt-get', 'update')
-    urls = run_or_exit('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Label: Debian').split()
+    urls = run_or_exit(
+        'apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Label: Debian'
+    ).split()
     return next((url for url in urls if url.startswith('http')), None) or cannot_run(
-        "apt has no Debian mirror with an HTTP URL; add one to this machine's sources")
+        "apt has no Debian mirror with an HTTP URL; add one to this machine's sources"
+    )
 
 
 def _files_with_hooks(directory, names):
     """Returns the configuration files of apt that run programs. A bare root directory lacks those programs."""
+
     def has_hook(name):
         with open(os.path.join(directory, name)) as file:
             return re.search('-Invoke|Pre-Install-Pkgs', file.read())
+
     return list(filter(has_hook, names))
 
 
@@ -54,14 +76,28 @@ def _run_inside(root, script, network=True):
     """
     mounts = 'mount -t proc proc proc; mount --rbind /dev dev'
     env = ['PATH=/usr/sbin:/usr/bin:/sbin:/bin', 'HOME=/root', 'TERM=dumb']
-    env += [f'{name}={value}' for name, value in os.environ.items() if name.lower().endswith('_proxy')]
+    env += [
+        f'{name}={value}' for name, value in os.environ.items() if name.lower().endswith('_proxy')
+    ]
     if 'CCACHE_DIR' in os.environ:
         mounts += '; mkdir -p ccache "$CCACHE_DIR"; mount --bind "$CCACHE_DIR" ccache'
         env.append('CCACHE_DIR=/ccache')
-    command = ['unshare', '--mount', '--pid', '--kill-child', *([] if network else ['--net']),
-               # Process 1 must remain a shell, which reaps the servers that outlive their parents.
-               'bash', '-ec', f'{mounts}; {"" if network else "ip link set lo up;"} chroot . env -i -C {CLONE} "$@"; exit', '-',
-               *env, 'bash', '-exc', script]
+    command = [
+        'unshare',
+        '--mount',
+        '--pid',
+        '--kill-child',
+        *([] if network else ['--net']),
+        # Process 1 must remain a shell, which reaps the servers that outlive their parents.
+        'bash',
+        '-ec',
+        f'{mounts}; {"" if network else "ip link set lo up;"} chroot . env -i -C {CLONE} "$@"; exit',
+        '-',
+        *env,
+        'bash',
+        '-exc',
+        script,
+    ]
     if subprocess.run(command, cwd=root).returncode != 0:
         sys.exit(f'These commands failed in {root}:\n{script}')
 
@@ -73,7 +109,9 @@ def _console_check(markdown):
     assert examples, 'the README shows no commands with their output'
     script = ''
     for command, output in examples:
-        _, omission, shown = output.rpartition('...\n')  # Only the lines after an omission are compared.
+        _, omission, shown = output.rpartition(
+            '...\n'
+        )  # Only the lines after an omission are compared.
         lines = len(shown.splitlines()) if omission else '+1'
         script += f'{command} >/tmp/output\ntail -n {lines} /tmp/output >/tmp/shown\ndiff - /tmp/shown <<"END"\n{shown}END\n'
     return script
@@ -82,7 +120,9 @@ def _console_check(markdown):
 def follow_readme(version):
     """Runs the README's two commands and its first examples in a clone of the current commit in a bare Debian."""
     readme = (ROOT / 'README.md').read_text()
-    quickstart, test = (line.split('#')[0].strip() for line in docs.shell_commands(readme).splitlines()[:2])
+    quickstart, test = (
+        line.split('#')[0].strip() for line in docs.shell_commands(readme).splitlines()[:2]
+    )
     bare, root = bare_root(version), ROOTS / f'{CODENAMES[version]}.used'
     run_or_exit('rm', '-rf', '--one-file-system', root)
     run_or_exit('cp', '-a', bare, root)
@@ -91,11 +131,15 @@ def follow_readme(version):
     # The installation needs the network. The member then gets a network of its own, because it uses port 2379, where
     # this machine may have a server with real data.
     _run_inside(root, f'{quickstart} --version')
-    _run_inside(root, f'''{quickstart} >/tmp/server.log 2>&1 &
+    _run_inside(
+        root,
+        f"""{quickstart} >/tmp/server.log 2>&1 &
                           until grep -q "ready to serve client requests" /tmp/server.log; do
                             kill -0 $! || {{ cat /tmp/server.log; exit 1; }}
                             sleep 1
-                          done\n{_console_check(readme)}kill $!''', network=False)
+                          done\n{_console_check(readme)}kill $!""",
+        network=False,
+    )
     _run_inside(root, test)
     run_or_exit('rm', '-rf', '--one-file-system', root)
     print(f"The README's commands work in a bare Debian {version}.")

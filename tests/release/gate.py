@@ -2,6 +2,7 @@
 
 The steps run one after another, and a failure does not end the run. The logs are in build/gate. The gate needs root.
 """
+
 import argparse
 import sys
 import time
@@ -28,7 +29,9 @@ STEP_LIMIT_S = 2 * 3600  # This is enough for a build without a compiler cache.
 def clean_commit(root):
     """Returns the commit that is checked out in the directory `root`. Exits if the checkout differs from it."""
     if changes := run_or_exit('git', 'status', '--porcelain', cwd=root):
-        sys.exit(f'{changes}The gate judges a commit. Commit or remove these changes, and run it again.')
+        sys.exit(
+            f'{changes}The gate judges a commit. Commit or remove these changes, and run it again.'
+        )
     return run_or_exit('git', 'rev-parse', '--short=12', 'HEAD', cwd=root).strip()
 
 
@@ -43,13 +46,19 @@ def run_gate(root, commands):
     if clean_commit(root) != commit:
         sys.exit('Another commit was checked out while the gate ran. Run it again.')
     if failed:
-        sys.exit(f'Commit {commit} FAILED {failed} of {len(steps)} steps. The first line of each log shows the command.')
+        sys.exit(
+            f'Commit {commit} FAILED {failed} of {len(steps)} steps. The first line of each log shows the command.'
+        )
     print(f'Commit {commit} passed the gate in {(time.monotonic() - began) / 60:.0f} minutes.')
 
 
 if __name__ == '__main__':
     listing = ''.join(f'\n  {name:<12}{command}' for name, command in COMMANDS.items())
-    argparse.ArgumentParser(prog='tools/dev gate', description=__doc__, epilog=f'steps:{listing}',
-                            formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
+    argparse.ArgumentParser(
+        prog='tools/dev gate',
+        description=__doc__,
+        epilog=f'steps:{listing}',
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    ).parse_args()
     exit_on_sigterm()
     run_gate(ROOT, COMMANDS)

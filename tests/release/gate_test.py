@@ -1,4 +1,5 @@
 """Tests that the release gate passes only if every step has passed on one commit."""
+
 import contextlib
 import io
 import pathlib
@@ -15,7 +16,11 @@ class GateTest(unittest.TestCase):
     def setUp(self):
         self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.output = self.enterContext(contextlib.redirect_stdout(io.StringIO()))
-        subprocess.run(['bash', '-ec', f'git init -q; echo build >.gitignore; git add .; {COMMIT}'], cwd=self.root, check=True)
+        subprocess.run(
+            ['bash', '-ec', f'git init -q; echo build >.gitignore; git add .; {COMMIT}'],
+            cwd=self.root,
+            check=True,
+        )
 
     def test_a_commit_passes_if_all_steps_do(self):
         run_gate(self.root, {'first': 'touch build/ran', 'second': 'test -f build/ran'})
@@ -23,7 +28,15 @@ class GateTest(unittest.TestCase):
 
     def test_a_step_that_cannot_run_or_skips_a_test_fails(self):
         with self.assertRaisesRegex(SystemExit, 'FAILED 3 of 4 steps'):
-            run_gate(self.root, {'bad': 'exit 1', 'lacking': 'exit 77', 'skipping': 'echo "skipped: no curl"', 'good': 'true'})
+            run_gate(
+                self.root,
+                {
+                    'bad': 'exit 1',
+                    'lacking': 'exit 77',
+                    'skipping': 'echo "skipped: no curl"',
+                    'good': 'true',
+                },
+            )
 
     def test_uncommitted_changes_are_refused(self):
         (self.root / 'new.cc').touch()

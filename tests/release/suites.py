@@ -2,6 +2,7 @@
 
 The exit status is 77 if this machine cannot run the suite. See docs/internals/testing.md.
 """
+
 import argparse
 import os
 import pathlib
@@ -19,7 +20,9 @@ from tests.release import debian
 def run(*command, **env):
     """Runs a command with these additional variables and shows its output. Exits with its status if it fails."""
     print('$', *command)
-    if status := subprocess.run(list(map(str, command)), cwd=ROOT, env=os.environ | {k: str(v) for k, v in env.items()}).returncode:
+    if status := subprocess.run(
+        list(map(str, command)), cwd=ROOT, env=os.environ | {k: str(v) for k, v in env.items()}
+    ).returncode:
         sys.exit(status)
 
 
@@ -48,13 +51,25 @@ def other_etcd():
     binaries = build_programs()
     run_python('tests/interop/migration.py', 'refused', install_etcd34() / 'etcd', binaries)
     for release in '3.5', '3.6':
-        etcd = prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
+        etcd = (
+            prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
+        )
         for mode, *arguments in ['single'], ['rolling', 100]:
             run_python('tests/interop/migration.py', mode, etcd, binaries, *arguments)
-        run_python('tests/interop/shadow_test.py', build_preset('release', 'damage_store'), MAINSTAY_ETCD=etcd)
-    run_python('tests/interop/migration.py', 'newer',
-               prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd', binaries)
-    print('The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.')
+        run_python(
+            'tests/interop/shadow_test.py',
+            build_preset('release', 'damage_store'),
+            MAINSTAY_ETCD=etcd,
+        )
+    run_python(
+        'tests/interop/migration.py',
+        'newer',
+        prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd',
+        binaries,
+    )
+    print(
+        'The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.'
+    )
 
 
 def clients():
@@ -63,8 +78,18 @@ def clients():
         cannot_run('the Rust client needs cargo; install the current Rust toolchain with rustup')
     etcd = prepare('building etcd', golang.build_etcd)
     old = install_etcd34()
-    run('tests/conformance/run', binaries / 'mainstay', 'python', 'node', 'java', 'rust', 'etcdctl34', 'etcdctl37',
-        ETCDCTL37=etcd / 'etcdctl', PATH=f'{old}:{os.environ["PATH"]}')
+    run(
+        'tests/conformance/run',
+        binaries / 'mainstay',
+        'python',
+        'node',
+        'java',
+        'rust',
+        'etcdctl34',
+        'etcdctl37',
+        ETCDCTL37=etcd / 'etcdctl',
+        PATH=f'{old}:{os.environ["PATH"]}',
+    )
     print('The Python, Node.js, Java and Rust clients work, and so do etcdctl 3.4 and 3.7.')
 
 
@@ -73,23 +98,52 @@ def apiserver():
     binaries, kube = build_programs('namespaces'), conda.kubernetes()
     set_bin_dir(binaries)
     with Cluster(1) as cluster:
-        member, = cluster.start()
-        run_python('tests/apiserver/kube.py', '--apiserver-dir', kube, '--etcd', f'http://{member.address}',
-                   '--work', cluster.work / 'kube', '--port', cluster.reserve_port())
+        (member,) = cluster.start()
+        run_python(
+            'tests/apiserver/kube.py',
+            '--apiserver-dir',
+            kube,
+            '--etcd',
+            f'http://{member.address}',
+            '--work',
+            cluster.work / 'kube',
+            '--port',
+            cluster.reserve_port(),
+        )
     for flags in [], ['--encrypt']:
-        run_python('tests/apiserver/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags)
+        run_python(
+            'tests/apiserver/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags
+        )
     run_python('tests/apiserver/revert.py', '--bin', binaries, '--apiserver-dir', kube)
     # The limit for an outage is generous, because the speed of the machine must not decide the result.
-    run_python('tests/apiserver/faults.py', '--server', binaries / 'mainstay', '--apiserver-dir', kube, '--work', tempfile.mkdtemp(),
-               '--outage', 60)
-    print('A real API server works with the store, also under faults and after an undelete or a revert.')
+    run_python(
+        'tests/apiserver/faults.py',
+        '--server',
+        binaries / 'mainstay',
+        '--apiserver-dir',
+        kube,
+        '--work',
+        tempfile.mkdtemp(),
+        '--outage',
+        60,
+    )
+    print(
+        'A real API server works with the store, also under faults and after an undelete or a revert.'
+    )
 
 
 def scorecard():
     require_root('a memory cgroup')
     run('tools/dev', 'install_dependencies', 'go')
     # With a results file of its own, the scorecard leaves the checkout unchanged.
-    run('tools/dev', 'scorecard', '--kube', conda.kubernetes(), '--results', 'build/suites/scorecard.json')
+    run(
+        'tools/dev',
+        'scorecard',
+        '--kube',
+        conda.kubernetes(),
+        '--results',
+        'build/suites/scorecard.json',
+    )
 
 
 def seaweedfs():
@@ -105,7 +159,11 @@ def unpack_promtool():
     """Returns a directory with Debian's promtool. Installing it on Debian 12 would also start a Prometheus server."""
     directory = ROOT / 'build/suites/promtool'
     if not (directory / 'usr/bin/promtool').exists():
-        package = 'prometheus' if 'VERSION_CODENAME=bookworm' in pathlib.Path('/etc/os-release').read_text() else 'promtool'
+        package = (
+            'prometheus'
+            if 'VERSION_CODENAME=bookworm' in pathlib.Path('/etc/os-release').read_text()
+            else 'promtool'
+        )
         with tempfile.TemporaryDirectory() as download:
             run_or_exit('apt-get', 'update')
             run_or_exit('apt-get', 'download', package, cwd=download)
@@ -117,10 +175,26 @@ def packages():
     require_root('containers')
     build_programs('package_tests')
     build_preset('release', 'ms_client')  # One test runs `cmake --install`.
-    scanners = conda.install('scanners-0.70-0.8.5', ['trivy=0.70', 'spdx-tools=0.8.5', 'python=3.13'], ['trivy', 'pyspdxtools'])
-    path = [prepare('building etcd', golang.build_etcd), conda.kubernetes(), scanners, unpack_promtool(), os.environ['PATH']]
+    scanners = conda.install(
+        'scanners-0.70-0.8.5',
+        ['trivy=0.70', 'spdx-tools=0.8.5', 'python=3.13'],
+        ['trivy', 'pyspdxtools'],
+    )
+    path = [
+        prepare('building etcd', golang.build_etcd),
+        conda.kubernetes(),
+        scanners,
+        unpack_promtool(),
+        os.environ['PATH'],
+    ]
     run('tools/dev', 'release')
-    run('tools/dev', 'package_tests', debian.bare_root(12), debian.bare_root(13), PATH=':'.join(map(str, path)))
+    run(
+        'tools/dev',
+        'package_tests',
+        debian.bare_root(12),
+        debian.bare_root(13),
+        PATH=':'.join(map(str, path)),
+    )
     print('The artifacts for amd64 and arm64 pass their tests.')
 
 
@@ -133,14 +207,17 @@ def packages_quick():
 
 
 def workflow():
-    run(conda.install('actionlint-1.7', ['actionlint=1.7'], ['actionlint']) / 'actionlint', *(ROOT / '.github/workflows').iterdir())
+    run(
+        conda.install('actionlint-1.7', ['actionlint=1.7'], ['actionlint']) / 'actionlint',
+        *(ROOT / '.github/workflows').iterdir(),
+    )
     print('actionlint finds no fault in the workflow.')
 
 
 def unpack_archive(preset):
     """Builds the archive with a CMake preset and unpacks it. Returns the directory of its programs."""
     run('tools/package', '--only', 'archive', preset)
-    archive, = (ROOT / 'build/package').glob('*.tar.gz')
+    (archive,) = (ROOT / 'build/package').glob('*.tar.gz')
     directory = ROOT / 'build/suites' / f'archive-{preset}'
     run('rm', '-rf', directory)
     directory.mkdir(parents=True)
@@ -160,7 +237,9 @@ def other_host(preset):
     libc = '../x86_64-conda-linux-gnu/sysroot/lib64/libc-2.28.so'
     libraries = (conda.install('glibc-2.28', ['sysroot_linux-64=2.28'], [libc]) / libc).parent
     run_python('tests/integration/backup/other_host_test.py', unpack_archive(preset), libraries)
-    print('The copied binaries form a cluster with mutual TLS by host name, back up to S3 and restore.')
+    print(
+        'The copied binaries form a cluster with mutual TLS by host name, back up to S3 and restore.'
+    )
 
 
 def follow_readme(version):
@@ -172,7 +251,9 @@ def follow_readme(version):
 def conda_forge():
     if not shutil.which('micromamba'):
         cannot_run('the build with conda-forge needs micromamba in the PATH')
-    run('tools/dev', 'install_dependencies', 'test')  # The tests run programs that the environment lacks.
+    run(
+        'tools/dev', 'install_dependencies', 'test'
+    )  # The tests run programs that the environment lacks.
     prefix, build = conda.PREFIXES / 'mainstay', ROOT / 'build/conda-forge'
     # Start anew, because the step is about the current versions.
     run('rm', '-rf', prefix, build)
@@ -180,13 +261,35 @@ def conda_forge():
 
     def run_inside(*command):
         # A new compiler may add warnings at any time. The prefix path is for the client library's example.
-        run('micromamba', 'run', '--prefix', prefix, *command, MAINSTAY_WERROR='OFF', CMAKE_PREFIX_PATH=prefix)
+        run(
+            'micromamba',
+            'run',
+            '--prefix',
+            prefix,
+            *command,
+            MAINSTAY_WERROR='OFF',
+            CMAKE_PREFIX_PATH=prefix,
+        )
 
     run_inside('npm', 'install', '--global', '--prefix', prefix, 'chart.js@3.9.1')
     for tools in 'OFF', 'ON':
-        run_inside('cmake', '--preset', 'conda-forge', '-DCMAKE_UNITY_BUILD=OFF', f'-DMAINSTAY_TOOLS={tools}')
+        run_inside(
+            'cmake',
+            '--preset',
+            'conda-forge',
+            '-DCMAKE_UNITY_BUILD=OFF',
+            f'-DMAINSTAY_TOOLS={tools}',
+        )
         run_inside('cmake', '--build', build)
-    run_inside('ctest', '--test-dir', build, '--output-on-failure', '--no-tests=error', '-j', os.cpu_count())
+    run_inside(
+        'ctest',
+        '--test-dir',
+        build,
+        '--output-on-failure',
+        '--no-tests=error',
+        '-j',
+        os.cpu_count(),
+    )
     print("The tests pass with conda-forge's current libraries and without unity mode.")
 
 
@@ -194,7 +297,19 @@ def faults():
     require_root('network namespaces')
     binaries = build_programs('namespaces')
     crash = golang.build(golang.MODULE, './crash', golang.TOOLS / 'crash')
-    run(crash, '-server', binaries / 'mainstay', '-seed', seed_of_commit(), '-rounds', 1000, '-members', 3, '-namespaces', '-tls')
+    run(
+        crash,
+        '-server',
+        binaries / 'mainstay',
+        '-seed',
+        seed_of_commit(),
+        '-rounds',
+        1000,
+        '-members',
+        3,
+        '-namespaces',
+        '-tls',
+    )
     print('Three members lost nothing in 1,000 process, network and disk faults.')
 
 
@@ -206,20 +321,39 @@ SUITES = {
     'scorecard': (scorecard, 'Run every part of the scorecard, and change no page (needs root).'),
     'seaweedfs': (seaweedfs, 'Run the backup tests against SeaweedFS.'),
     'packages': (packages, 'Build and test all artifacts for amd64 and arm64 (needs root).'),
-    'packages_quick': (packages_quick, 'Build the amd64 artifacts, and start the package and the image (needs root).'),
+    'packages_quick': (
+        packages_quick,
+        'Build the amd64 artifacts, and start the package and the image (needs root).',
+    ),
     'shipped': (shipped, 'Run the integration tests against the static binaries.'),
-    'old_glibc': (lambda: other_host('release'), 'Run the static binaries on a host with glibc 2.28 (needs root).'),
+    'old_glibc': (
+        lambda: other_host('release'),
+        'Run the static binaries on a host with glibc 2.28 (needs root).',
+    ),
     'arm64': (lambda: other_host('arm64'), 'Run the arm64 binaries under qemu (needs root).'),
-    'debian12': (lambda: follow_readme(12), "Run the README's commands in a bare Debian 12 (needs root)."),
-    'debian13': (lambda: follow_readme(13), "Run the README's commands in a bare Debian 13 (needs root)."),
-    'conda_forge': (conda_forge, "Build and test with conda-forge's libraries, without unity mode."),
+    'debian12': (
+        lambda: follow_readme(12),
+        "Run the README's commands in a bare Debian 12 (needs root).",
+    ),
+    'debian13': (
+        lambda: follow_readme(13),
+        "Run the README's commands in a bare Debian 13 (needs root).",
+    ),
+    'conda_forge': (
+        conda_forge,
+        "Build and test with conda-forge's libraries, without unity mode.",
+    ),
     'workflow': (workflow, 'Check the GitHub workflow with actionlint.'),
 }
 
 if __name__ == '__main__':
     listing = ''.join(f'\n  {name:<16}{summary}' for name, (_, summary) in SUITES.items())
-    parser = argparse.ArgumentParser(prog='tools/dev suite', description=__doc__, epilog=f'suites:{listing}',
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        prog='tools/dev suite',
+        description=__doc__,
+        epilog=f'suites:{listing}',
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     parser.add_argument('name', metavar='NAME', choices=SUITES)
     suite, _ = SUITES[parser.parse_args().name]
     exit_on_sigterm()

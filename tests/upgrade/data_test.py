@@ -3,6 +3,7 @@
 Tests that this version reads the data directories, snapshots and backups of the release in MAINSTAY_OLD_BIN,
 and that the command-line client of each works with the members of the other. tools/dev upgrade_tests runs this script.
 """
+
 import os
 import pathlib
 import signal
@@ -37,12 +38,14 @@ class DataTest(TestCase):
         return cluster
 
     def test_the_two_versions_are_different_builds(self):
-        self.assertNotEqual(check_output(OLD / 'mainstay', '--version'), check_output('mainstay', '--version'))
+        self.assertNotEqual(
+            check_output(OLD / 'mainstay', '--version'), check_output('mainstay', '--version')
+        )
 
     def test_a_data_directory_keeps_every_kind_of_state(self):
         for how in signal.SIGTERM, signal.SIGKILL:
             with self.subTest(signal=how.name):
-                member, = self.cluster(1).members
+                (member,) = self.cluster(1).members
                 member.binary = OLD / 'mainstay'
                 write_history(member)
                 expected = describe(member)
@@ -55,7 +58,7 @@ class DataTest(TestCase):
                 self.assertEqual(describe(member), expected)
 
     def test_an_old_snapshot_is_restored(self):
-        source, = self.cluster(1).members
+        (source,) = self.cluster(1).members
         switch(source, OLD)
         source.put({'small': 'v', 'large': LARGE})
         path = source.cluster.work / 'snapshot.db'
@@ -65,7 +68,7 @@ class DataTest(TestCase):
 
     def test_old_backups_are_restored(self):
         cluster = self.backup_cluster(1, OLD)
-        member, = cluster.members
+        (member,) = cluster.members
         member.put({'in the full backup': LARGE})
         check_output(OLD / 'mainstayctl', '--endpoints', member.address, 'backup', 'now')
         member.put({'in the archived WAL': LARGE})
@@ -78,7 +81,9 @@ class DataTest(TestCase):
         self.assertEqual(cluster.restored_state('--at', early_time), early)
         restored = self.enterContext(cluster.restored('--at', 'latest'))
         self.assertEqual((state(restored), restored.contents()), (last, contents))
-        self.assertEqual(restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')])
+        self.assertEqual(
+            restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')]
+        )
 
     def test_backups_continue_through_an_upgrade(self):
         cluster = self.backup_cluster(3, OLD)
@@ -97,15 +102,25 @@ class DataTest(TestCase):
         for member in cluster.members:
             member.binary = OLD / 'mainstay'
         first, *_ = cluster.start()
-        check_output(OLD / 'mainstayctl', '--endpoints', first.address, 'quota', 'set', '/limited/', '--keys=1')
+        check_output(
+            OLD / 'mainstayctl',
+            '--endpoints',
+            first.address,
+            'quota',
+            'set',
+            '/limited/',
+            '--keys=1',
+        )
         first.put({'/limited/1': 'v'})
         for upgraded in cluster.members:
             switch(upgraded, new())
             for member in cluster.members:
+
                 def refuses():
                     key = {'key': encode('/limited/2')}
                     member.call('kv/deleterange', key)
                     return 'quota' in member.post('kv/put', key)[1]
+
                 wait_until(refuses, cluster.logs)
 
     def test_the_client_of_each_version_inspects_a_mixed_cluster(self):
@@ -114,12 +129,23 @@ class DataTest(TestCase):
         cluster.start()[0].put({'key': 'value'})
         for binaries in new(), OLD:
             for member in cluster.members[:2]:
+
                 def output(*arguments):
                     done = run(binaries / 'mainstayctl', '--endpoints', member.address, *arguments)
                     return done.stdout + done.stderr
+
                 with self.subTest(client=binaries, member=member.binary):
-                    wait_until(lambda: '3 of 3 voters healthy' in output('status'), lambda: output('status'))
-                    wait_until(lambda: 'have the same hash' in output('endpoint', 'hashkv', '--cluster', '--compare'), cluster.logs)
+                    wait_until(
+                        lambda: '3 of 3 voters healthy' in output('status'),
+                        lambda: output('status'),
+                    )
+                    wait_until(
+                        lambda: (
+                            'have the same hash'
+                            in output('endpoint', 'hashkv', '--cluster', '--compare')
+                        ),
+                        cluster.logs,
+                    )
                     self.assertIn('written at revision 2', output('history', 'key'))
 
 

@@ -3,13 +3,23 @@
 Tests that a cluster with a full store and prefix quotas can be upgraded from the old release, and rolled back to each of
 the etcd binaries. tools/dev upgrade_tests runs this script.
 """
+
 import json
 import os
 import pathlib
 import re
 import signal
 
-from tests.harness import FastTestCase, binary, check_output, encode, main, run, start_together, wait_until
+from tests.harness import (
+    FastTestCase,
+    binary,
+    check_output,
+    encode,
+    main,
+    run,
+    start_together,
+    wait_until,
+)
 from tests.harness.backups import now, state
 
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve() / 'mainstay'
@@ -63,7 +73,12 @@ def fill(member):
 
 
 def top_up(member):
-    wait_until(lambda: 'database space exceeded' in put(member, f'/flood/{now()}', LARGE) and alarms(member), member.log)
+    wait_until(
+        lambda: (
+            'database space exceeded' in put(member, f'/flood/{now()}', LARGE) and alarms(member)
+        ),
+        member.log,
+    )
 
 
 def free(member):
@@ -72,7 +87,16 @@ def free(member):
 
 
 def export(member, etcd, *flags):
-    check_output('mainstayutl', 'export', '--in-place', '--data-dir', member.dir, '--storage-version', release_of(etcd), *flags)
+    check_output(
+        'mainstayutl',
+        'export',
+        '--in-place',
+        '--data-dir',
+        member.dir,
+        '--storage-version',
+        release_of(etcd),
+        *flags,
+    )
     member.binary = etcd
 
 
@@ -84,14 +108,19 @@ class Fixture(FastTestCase):
         for member in members:
             member.binary = server
         start_together(members)
-        wait_until(lambda: members[0].version()['etcdcluster'] not in ('not_decided', '3.0.0'), members[0].log)
+        wait_until(
+            lambda: members[0].version()['etcdcluster'] not in ('not_decided', '3.0.0'),
+            members[0].log,
+        )
         return list(members)
 
     def assert_agreement(self, members):
         """Checks the keys, and waits until the Mainstay members have had time to compare their state hashes."""
         wait_until(lambda: len({state(member) for member in members}) == 1, members[0].cluster.logs)
         lease = {'ID': members[0].call('lease/grant', {'TTL': 3})['ID']}
-        wait_until(lambda: members[0].call('lease/timetolive', lease).get('TTL') == '-1', interval=0.2)
+        wait_until(
+            lambda: members[0].call('lease/timetolive', lease).get('TTL') == '-1', interval=0.2
+        )
         for member in members:
             self.assertNotIn('CORRUPT', alarms(member))
             self.assertNotRegex(member.log(), 'diverge|differ')
@@ -122,13 +151,15 @@ class UpgradeTest(Fixture):
         self.assertEqual(quotas(second), {'/limited/': 1, '/other/': 2})
 
     def test_the_largest_number_of_quotas_is_carried_over(self):
-        member, = self.start(1, OLD)
+        (member,) = self.start(1, OLD)
         for pattern in range(255):
             member.ctl('quota', 'set', pattern, '--keys=1')
         switch(member, new())
         for keys in 1, 2:
             member.ctl('quota', 'set', 'last', f'--keys={keys}')
-        refused = run('mainstayctl', '--endpoints', member.address, 'quota', 'set', 'more', '--keys=1')
+        refused = run(
+            'mainstayctl', '--endpoints', member.address, 'quota', 'set', 'more', '--keys=1'
+        )
         self.assertIn('already 256 quotas', refused.stderr)
 
 
@@ -176,6 +207,7 @@ class RollbackTest(Fixture):
                 member.stop()
                 member.binary = new()
             start_together(others)
+
         if not by_snapshot:
             take_over_others()
             lagging.put({'after the takeover': ''})

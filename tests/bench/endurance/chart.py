@@ -1,4 +1,5 @@
 """Draws each figure of a run over time."""
+
 import math
 
 from tests.bench.svg import BLACK, BLUE, GRAY, GRID, ORANGE, PLOT_HEIGHT, axis, image, line, text
@@ -7,24 +8,58 @@ from .records import STEADY
 from .verdict import FIGURES, WARM_UP, WINDOWS, Figure, floors, outcome
 
 WIDTH, TOP, ROW, LEFT, PLOT_WIDTH = 780, 96, 160, 56, 316
-LEGEND = [(16, BLUE, 'The member that is never restarted'), (290, GRAY, 'The other members'), (465, BLACK, 'Floor of a window'),
-          (630, ORANGE, 'Fault')]
-CONTROL = Figure('Control p50, ms', lambda sample, _: sample['control'] and sample['control']['p50_us'] / 1000, control='p50_us')
+LEGEND = [
+    (16, BLUE, 'The member that is never restarted'),
+    (290, GRAY, 'The other members'),
+    (465, BLACK, 'Floor of a window'),
+    (630, ORANGE, 'Fault'),
+]
+CONTROL = Figure(
+    'Control p50, ms',
+    lambda sample, _: sample['control'] and sample['control']['p50_us'] / 1000,
+    control='p50_us',
+)
 
 
 def _panel(run, figure):
     samples = run['sample']
     minutes = max(1, samples[-1]['minute'])
     names = sorted(samples[0]['members'], key=STEADY.__eq__) if figure.per_member else [STEADY]
-    series = {name: [(PLOT_WIDTH * sample['minute'] / minutes, value) for sample, value in figure.points(samples, name)] for name in names}
-    ticks, y = axis([value for points in series.values() for _, value in points], logarithmic=bool(figure.control))
+    series = {
+        name: [
+            (PLOT_WIDTH * sample['minute'] / minutes, value)
+            for sample, value in figure.points(samples, name)
+        ]
+        for name in names
+    }
+    ticks, y = axis(
+        [value for points in series.values() for _, value in points],
+        logarithmic=bool(figure.control),
+    )
     yield text(0, -10, figure.title, 'bold')
-    yield text(PLOT_WIDTH, -10, 'the machine' if figure is CONTROL else outcome(run, figure), 'quiet', 'end')
+    yield text(
+        PLOT_WIDTH,
+        -10,
+        'the machine' if figure is CONTROL else outcome(run, figure),
+        'quiet',
+        'end',
+    )
     for tick in ticks:
-        yield line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + text(-6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end')
+        yield line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + text(
+            -6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end'
+        )
     for minute in range(0, round(minutes) + 1, math.ceil(round(minutes) / 6)):
-        yield text(PLOT_WIDTH * minute / minutes, PLOT_HEIGHT + 20, str(minute or '0 min'), 'quiet', 'middle')
-    marks = ''.join(f'M{PLOT_WIDTH * fault["minute"] / minutes:.1f},{PLOT_HEIGHT + 1}v4' for fault in run['fault'])
+        yield text(
+            PLOT_WIDTH * minute / minutes,
+            PLOT_HEIGHT + 20,
+            str(minute or '0 min'),
+            'quiet',
+            'middle',
+        )
+    marks = ''.join(
+        f'M{PLOT_WIDTH * fault["minute"] / minutes:.1f},{PLOT_HEIGHT + 1}v4'
+        for fault in run['fault']
+    )
     yield f'<path d="{marks}" stroke="{ORANGE}"/>'
     for name, points in series.items():
         yield line([(x, y(value)) for x, value in points], BLUE if name == STEADY else GRAY)
@@ -37,10 +72,17 @@ def _panel(run, figure):
 
 def draw(run):
     """Returns an SVG image with a panel for each figure and one for the control."""
-    parts = [line([(x, 48), (x + 16, 48)], color, 3) + text(x + 22, 52, words, 'quiet') for x, color, words in LEGEND]
+    parts = [
+        line([(x, 48), (x + 16, 48)], color, 3) + text(x + 22, 52, words, 'quiet')
+        for x, color, words in LEGEND
+    ]
     panels = [*FIGURES, CONTROL]
     for i, figure in enumerate(panels):
-        parts += [f'<g transform="translate({LEFT + i % 2 * WIDTH // 2},{TOP + i // 2 * ROW})">', *_panel(run, figure), '</g>']
+        parts += [
+            f'<g transform="translate({LEFT + i % 2 * WIDTH // 2},{TOP + i // 2 * ROW})">',
+            *_panel(run, figure),
+            '</g>',
+        ]
     start = run['start'][0]
     title = f'{run["sample"][-1]["minute"]:.0f} minutes at {start["rate"]:,} writes a second, with {len(run["fault"])} faults'
     return image(title, WIDTH, TOP + ROW * math.ceil(len(panels) / 2) - 24, parts)

@@ -1,4 +1,5 @@
 """The faults of a run. Each function injects one and returns the member that it hit. The first member is never restarted."""
+
 import shutil
 import time
 
@@ -16,7 +17,12 @@ def _restart(server, random, take_down):
 def make_leader(server, successor):
     request = {'targetID': successor.call('maintenance/status', {})['header']['member_id']}
     # Only the leader accepts the request.
-    server.wait_until(lambda: any(m.post('maintenance/transfer-leadership', request)[0] == 200 for m in server.members), interval=0.5)
+    server.wait_until(
+        lambda: any(
+            m.post('maintenance/transfer-leadership', request)[0] == 200 for m in server.members
+        ),
+        interval=0.5,
+    )
 
 
 def kill(server, random):
@@ -31,6 +37,7 @@ def lose_data(server, random):
     def wipe(member):
         member.kill()
         shutil.rmtree(member.dir)
+
     make_leader(server, server.members[0])  # The member that is judged should send the snapshot.
     return _restart(server, random, wipe)
 
@@ -44,13 +51,19 @@ def freeze(server, random):
 
 
 def move_leader(server, random):
-    successor = next(member for member in random.sample(server.members, len(server.members)) if not member.is_leader())
+    successor = next(
+        member
+        for member in random.sample(server.members, len(server.members))
+        if not member.is_leader()
+    )
     make_leader(server, successor)
     return successor
 
 
 def defragment(server, random):
-    member = random.choice(server.members[1:])  # On the first member, it would hide a leak of disk space.
+    member = random.choice(
+        server.members[1:]
+    )  # On the first member, it would hide a leak of disk space.
     member.call('maintenance/defragment', {})
     return member
 
@@ -64,8 +77,15 @@ def inject(server, random, pause, records, ended):
         for fault in random.sample(FAULTS, len(FAULTS)):
             if ended.wait(pause * random.uniform(0.5, 1.5)):
                 return
-            assert all(member.is_running() for member in server.members), f'a member exited:\n{server.cluster.logs()}'
+            assert all(member.is_running() for member in server.members), (
+                f'a member exited:\n{server.cluster.logs()}'
+            )
             began = time.monotonic()
             member = fault(server, random)
-            server.wait_until(lambda: all('"true"' in server.get(m, '/health') for m in server.members), interval=0.2)
-            records.add('fault', name=fault.__name__, member=member.name, seconds=time.monotonic() - began)
+            server.wait_until(
+                lambda: all('"true"' in server.get(m, '/health') for m in server.members),
+                interval=0.2,
+            )
+            records.add(
+                'fault', name=fault.__name__, member=member.name, seconds=time.monotonic() - began
+            )

@@ -1,4 +1,5 @@
 """The raw results of a run, as a file with one JSON object on each line."""
+
 import collections
 import json
 import time
@@ -14,7 +15,12 @@ class Records:
         """Appends a record, with the minutes since the first one. Any thread may call it."""
         self._began = self._began or time.monotonic()
         with open(self.path, 'ab', buffering=0) as file:
-            file.write(json.dumps({'kind': kind, 'minute': (time.monotonic() - self._began) / 60, **fields}).encode() + b'\n')
+            file.write(
+                json.dumps(
+                    {'kind': kind, 'minute': (time.monotonic() - self._began) / 60, **fields}
+                ).encode()
+                + b'\n'
+            )
 
     def read(self):
         """Returns a list of records for each kind. Ignores a partly written last line."""

@@ -1,4 +1,5 @@
 """Short-lived clients that connect to any member, and leave without cleaning up."""
+
 import collections
 import contextlib
 import http.client
@@ -25,7 +26,9 @@ class Visitors:
     def visit(self, random, ended):
         """Makes visits until the event `ended` is set."""
         while not ended.wait(0.3):
-            kind, = random.choices([self.write, self.lease, self.watch, self.list_pods], weights=[8, 4, 4, 1])
+            (kind,) = random.choices(
+                [self.write, self.lease, self.watch, self.list_pods], weights=[8, 4, 4, 1]
+            )
             member = random.choice(self.server.members)
             if self.tried.total() % VISITS_PER_REGULAR_LIST == 0:
                 kind, member = self.list_pods, self.server.members[0]
@@ -45,20 +48,35 @@ class Visitors:
         if status != 200:
             return False
         lease = json.loads(body)['ID']
-        calls = [('kv/put', {'key': encode(f'/sessions/{lease}'), 'lease': lease}), ('lease/keepalive', {'ID': lease})]
+        calls = [
+            ('kv/put', {'key': encode(f'/sessions/{lease}'), 'lease': lease}),
+            ('lease/keepalive', {'ID': lease}),
+        ]
         if self.tried['lease'] % 2:
             calls.append(('lease/revoke', {'ID': lease}))
         return all(member.post(*call, PATIENCE_S)[0] == 200 for call in calls)
 
     def watch(self, member):
-        return self._load(member, work='watch', prefix='/watched/', keys=10, watchers=50, watch_streams=2, rate=20, seconds=0.2)
+        return self._load(
+            member,
+            work='watch',
+            prefix='/watched/',
+            keys=10,
+            watchers=50,
+            watch_streams=2,
+            rate=20,
+            seconds=0.2,
+        )
 
     def list_pods(self, member):
         return self._load(member, work='paged-list', prefix='/registry/pods/', limit=500, seconds=0)
 
     def _load(self, member, **flags):
         flags.update(port=member.port, connections=1, streams=1)
-        with open(self.server.dir / 'visitors.log', 'a') as log, self.server.start_generator('load', flags, stderr=log) as load:
+        with (
+            open(self.server.dir / 'visitors.log', 'a') as log,
+            self.server.start_generator('load', flags, stderr=log) as load,
+        ):
             try:
                 return load.wait(PATIENCE_S) == 0
             finally:
@@ -66,5 +84,9 @@ class Visitors:
 
     def lost_writes(self, member):
         """Returns the number of acknowledged writes to the ledger that the member lacks."""
-        stored = member.call('kv/range', {'key': encode(LEDGER), 'range_end': encode(LEDGER + '~')}).get('kvs', [])
-        return len(self.acknowledged - {pair['key'] for pair in stored if pair['value'] == pair['key']})
+        stored = member.call(
+            'kv/range', {'key': encode(LEDGER), 'range_end': encode(LEDGER + '~')}
+        ).get('kvs', [])
+        return len(
+            self.acknowledged - {pair['key'] for pair in stored if pair['value'] == pair['key']}
+        )

@@ -1,4 +1,5 @@
 """Replays a very large Kubernetes cluster through faults and maintenance. See docs/internals/scale-run.md."""
+
 import argparse
 import dataclasses
 import pathlib
@@ -7,11 +8,11 @@ import sys
 import time
 import traceback
 
-from tests.harness import ROOT
-from tests.harness.prepare import build_preset, prepare, run_or_exit
 from tests.bench.endurance.records import Records
 from tests.bench.endurance.verdict import FEWEST_SAMPLES
 from tests.bench.servers import Bench, say
+from tests.harness import ROOT
+from tests.harness.prepare import build_preset, prepare, run_or_exit
 
 from . import chart, verdict
 from .plan import PROFILES, Plan
@@ -24,29 +25,70 @@ TXN_OPERATIONS_MAX = 128
 
 def parse_options():
     parser = argparse.ArgumentParser(prog='tools/dev scale', description=__doc__)
-    parser.add_argument('--nodes', type=int, choices=PROFILES, default=100_000, help='the profile (default: %(default)s)')
-    for name, default, what in (('size', 1, 'number of objects'), ('values', 0.02, 'size of the values'),
-                                ('rate', 0.1, 'rate of requests'), ('clock', 1, 'speed of expiry, compactions and lists'),
-                                ('turnover', 1, 'number of Events that expire and are replaced')):
-        parser.add_argument(f'--{name}', type=float, default=default, help=f'the factor for the {what} (default: %(default)s)')
-    parser.add_argument('--minutes', type=float, default=0, help='the duration (default: until the leases have expired)')
-    parser.add_argument('--quick', action='store_true', help='run 300,000 keys for four minutes, whatever the flags above say')
-    parser.add_argument('--etcd', type=pathlib.Path, metavar='BINARY', help='afterward, make the same run with this etcd')
-    parser.add_argument('--bin', type=pathlib.Path, help='a directory with the programs and the load generators (default: build them)')
-    parser.add_argument('--out', type=pathlib.Path, default=ROOT / 'build/scale' / time.strftime('%Y%m%d-%H%M%S'),
-                        help='the directory for the data and the results; a run that it already has is only reported')
+    parser.add_argument(
+        '--nodes',
+        type=int,
+        choices=PROFILES,
+        default=100_000,
+        help='the profile (default: %(default)s)',
+    )
+    for name, default, what in (
+        ('size', 1, 'number of objects'),
+        ('values', 0.02, 'size of the values'),
+        ('rate', 0.1, 'rate of requests'),
+        ('clock', 1, 'speed of expiry, compactions and lists'),
+        ('turnover', 1, 'number of Events that expire and are replaced'),
+    ):
+        parser.add_argument(
+            f'--{name}',
+            type=float,
+            default=default,
+            help=f'the factor for the {what} (default: %(default)s)',
+        )
+    parser.add_argument(
+        '--minutes',
+        type=float,
+        default=0,
+        help='the duration (default: until the leases have expired)',
+    )
+    parser.add_argument(
+        '--quick',
+        action='store_true',
+        help='run 300,000 keys for four minutes, whatever the flags above say',
+    )
+    parser.add_argument(
+        '--etcd',
+        type=pathlib.Path,
+        metavar='BINARY',
+        help='afterward, make the same run with this etcd',
+    )
+    parser.add_argument(
+        '--bin',
+        type=pathlib.Path,
+        help='a directory with the programs and the load generators (default: build them)',
+    )
+    parser.add_argument(
+        '--out',
+        type=pathlib.Path,
+        default=ROOT / 'build/scale' / time.strftime('%Y%m%d-%H%M%S'),
+        help='the directory for the data and the results; a run that it already has is only reported',
+    )
     options = parser.parse_args()
     if min(options.size, options.values, options.rate) <= 0 or not 0 < options.turnover <= 1:
         parser.error('the factors must be positive, and --turnover must be at most 1')
     if not 1 <= options.turnover * options.clock / options.rate <= TXN_OPERATIONS_MAX:
-        parser.error(f'the product of --clock and --turnover must be 1 to {TXN_OPERATIONS_MAX} times --rate')
+        parser.error(
+            f'the product of --clock and --turnover must be 1 to {TXN_OPERATIONS_MAX} times --rate'
+        )
     return options
 
 
 def measure(options, binary, plan, records):
     records.path.parent.mkdir(parents=True, exist_ok=True)
     if (free := shutil.disk_usage(options.out).free) < plan.disk_bytes():
-        sys.exit(f'the run may need {plan.disk_bytes() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; change --out, or lower --values')
+        sys.exit(
+            f'the run may need {plan.disk_bytes() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; change --out, or lower --values'
+        )
     say(f'{plan}\nThe logs and the results go to {records.path.parent}.')
     with Bench(options.out, options.bin) as bench:
         try:
@@ -57,12 +99,22 @@ def measure(options, binary, plan, records):
 
 def main():
     options = parse_options()
-    plan = QUICK if options.quick else Plan(**{field.name: getattr(options, field.name) for field in dataclasses.fields(Plan)})
+    plan = (
+        QUICK
+        if options.quick
+        else Plan(
+            **{field.name: getattr(options, field.name) for field in dataclasses.fields(Plan)}
+        )
+    )
     if not options.bin:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
-        options.bin = prepare('building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload'))
+        options.bin = prepare(
+            'building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')
+        )
     runs = {}
-    for name, binary in ({OURS: options.bin / 'mainstay'} | ({ETCD: options.etcd} if options.etcd else {})).items():
+    for name, binary in (
+        {OURS: options.bin / 'mainstay'} | ({ETCD: options.etcd} if options.etcd else {})
+    ).items():
         records = Records(options.out / name / 'records.jsonl')
         if not records.path.exists():
             measure(options, binary, plan, records)

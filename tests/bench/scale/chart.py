@@ -1,4 +1,5 @@
 """Draws the figures of runs over time, with one column for each server."""
+
 import itertools
 import math
 
@@ -13,17 +14,26 @@ MARKED = ('election', 'outage', 'join', 'backup')
 
 
 def _figures(run):
-    groups = itertools.groupby(run['renewal'], lambda renewal: 60 * renewal['minute'] // SAMPLE_S * SAMPLE_S / 60)
-    return {LATENCY: [(minute, 1000 * max(renewal['seconds'] for renewal in some)) for minute, some in groups]} | series(run)
+    groups = itertools.groupby(
+        run['renewal'], lambda renewal: 60 * renewal['minute'] // SAMPLE_S * SAMPLE_S / 60
+    )
+    return {
+        LATENCY: [
+            (minute, 1000 * max(renewal['seconds'] for renewal in some)) for minute, some in groups
+        ]
+    } | series(run)
 
 
 def _panel(run, title, points, all_values, minutes):
     def x(minute):
         return PLOT_WIDTH * min(1, minute / minutes)
+
     ticks, y = axis(all_values, logarithmic=title == LATENCY)
     yield text(0, -24 if title == LATENCY else -10, title, 'bold')
     for tick in ticks:
-        yield line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + text(-6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end')
+        yield line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + text(
+            -6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end'
+        )
     for minute in range(0, int(minutes) + 1, math.ceil(minutes / 6)):
         yield text(x(minute), PLOT_HEIGHT + 18, str(minute or '0 min'), 'quiet', 'middle')
     for incident in run['incident']:
@@ -40,11 +50,29 @@ def draw(runs):
     figures, parts = {name: _figures(run) for name, run in runs.items()}, []
     for column, (name, run) in enumerate(runs.items()):
         plan, left = Plan(**run['start'][0]['plan']), LEFT + column * COLUMN
-        parts += [text(left, 58, f'{name}, {figures[name]["Keys, millions"][0][1]:.3g} million keys', 'bold')]
+        parts += [
+            text(
+                left,
+                58,
+                f'{name}, {figures[name]["Keys, millions"][0][1]:.3g} million keys',
+                'bold',
+            )
+        ]
         factors = plan.factors().split(', ')
-        parts += [text(left, 76, ', '.join(factors[:3]), 'quiet'), text(left, 92, ', '.join(factors[3:]), 'quiet')]
+        parts += [
+            text(left, 76, ', '.join(factors[:3]), 'quiet'),
+            text(left, 92, ', '.join(factors[3:]), 'quiet'),
+        ]
         for row, (title, points) in enumerate(figures[name].items()):
             all_values = [value for each in figures.values() for _, value in each.get(title, [])]
-            parts += [f'<g transform="translate({left},{TOP + row * ROW})">',
-                      *_panel(run, title, points, all_values, plan.minutes), '</g>']
-    return image(f'Scale run, profile of {plan.nodes:,} nodes', 2 * COLUMN, TOP + ROW * max(map(len, figures.values())) - 24, parts)
+            parts += [
+                f'<g transform="translate({left},{TOP + row * ROW})">',
+                *_panel(run, title, points, all_values, plan.minutes),
+                '</g>',
+            ]
+    return image(
+        f'Scale run, profile of {plan.nodes:,} nodes',
+        2 * COLUMN,
+        TOP + ROW * max(map(len, figures.values())) - 24,
+        parts,
+    )

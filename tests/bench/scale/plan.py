@@ -1,4 +1,5 @@
 """The clusters that a run can replay, and what follows from its scale factors."""
+
 import dataclasses
 
 # By the number of nodes: the pods, the pods that are replaced each second, and the API servers.
@@ -12,6 +13,7 @@ TTL_SHARE = 0.92  # An Event's TTL as a share of the run. The leader is killed e
 @dataclasses.dataclass
 class Plan:
     """A profile with the factors for the number of objects, the size of values, the rate of requests and the clock."""
+
     nodes: int
     size: float
     values: float
@@ -27,13 +29,19 @@ class Plan:
         self.pods, self.churn = round(self.size * pods), self.size * churn
         self.events = round(self.churn * EVENTS_PER_POD * EVENT_TTL_S)
         self.keys = round(self.events + self.pods + 2 * self.size * self.nodes)
-        self.writes_per_second = self.rate * (self.churn * WRITES_PER_POD + self.size * self.nodes * WRITES_PER_NODE_SECOND)
+        self.writes_per_second = self.rate * (
+            self.churn * WRITES_PER_POD + self.size * self.nodes * WRITES_PER_NODE_SECOND
+        )
         # Without any factor, the applier makes this many changes a second, and compaction removes as many versions.
-        self.real_changes_per_second = churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
+        self.real_changes_per_second = (
+            churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
+        )
 
     def factors(self):
-        return (f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}, '
-                f'turnover × {self.turnover:g}')
+        return (
+            f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}, '
+            f'turnover × {self.turnover:g}'
+        )
 
     def __str__(self):
         return f'Profile of {self.nodes:,} nodes with {self.factors()}'
@@ -41,13 +49,27 @@ class Plan:
     def disk_bytes(self):
         """Returns the space for three members with their history, garbage and WAL, if nothing compresses."""
         history = 2 * COMPACTION_S / self.clock * self.writes_per_second * 6000
-        return 3 * (1e9 + 2 * (350 * self.keys + self.values * (20_000 * self.pods + 500 * self.events + history)))
+        return 3 * (
+            1e9
+            + 2
+            * (350 * self.keys + self.values * (20_000 * self.pods + 500 * self.events + history))
+        )
 
     def kubeload_flags(self):
         # Fewer writes and a shorter TTL must sustain the same number of Events, so one write creates several.
-        return {'nodes': round(self.size * self.nodes), 'pods': self.pods, 'churn': self.churn, 'api_servers': self.api_servers,
-                'events': self.events, 'event_ttl': round(EVENT_TTL_S / self.clock),
-                'lasting_events': round(self.events * (1 - self.turnover)),
-                'events_per_write': round(self.turnover * self.clock / self.rate),
-                'rate_scale': self.rate, 'value_scale': self.values, 'list_period': LIST_S / self.clock, 'seconds': 60 * self.minutes,
-                'endure': SAMPLE_S, 'compact_every': max(1, round(COMPACTION_S / self.clock / SAMPLE_S))}
+        return {
+            'nodes': round(self.size * self.nodes),
+            'pods': self.pods,
+            'churn': self.churn,
+            'api_servers': self.api_servers,
+            'events': self.events,
+            'event_ttl': round(EVENT_TTL_S / self.clock),
+            'lasting_events': round(self.events * (1 - self.turnover)),
+            'events_per_write': round(self.turnover * self.clock / self.rate),
+            'rate_scale': self.rate,
+            'value_scale': self.values,
+            'list_period': LIST_S / self.clock,
+            'seconds': 60 * self.minutes,
+            'endure': SAMPLE_S,
+            'compact_every': max(1, round(COMPACTION_S / self.clock / SAMPLE_S)),
+        }

@@ -1,4 +1,5 @@
 """Fills a cluster, takes it through the incidents under load, and records what happens. All clients use the first member."""
+
 import collections
 import concurrent.futures
 import contextlib
@@ -20,10 +21,14 @@ from tests.bench.servers import Server, say
 
 from .plan import MEAN_WRITE_BYTES
 
-METRICS = {'keys': 'etcd_debugging_mvcc_keys_total', 'in_use': 'etcd_mvcc_db_total_size_in_use_in_bytes',
-           'size': 'etcd_mvcc_db_total_size_in_bytes', 'expiry_backlog': 'mainstay_lease_expiry_backlog',
-           'compacted': 'etcd_debugging_mvcc_compact_revision',
-           'compactions': 'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count'}
+METRICS = {
+    'keys': 'etcd_debugging_mvcc_keys_total',
+    'in_use': 'etcd_mvcc_db_total_size_in_use_in_bytes',
+    'size': 'etcd_mvcc_db_total_size_in_bytes',
+    'expiry_backlog': 'mainstay_lease_expiry_backlog',
+    'compacted': 'etcd_debugging_mvcc_compact_revision',
+    'compactions': 'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count',
+}
 RENEWAL_PAUSE_S, RENEWAL_TIMEOUT_S = 0.05, 10
 OUTAGE_S, CATCH_UP_S = 180, 1800
 
@@ -31,14 +36,32 @@ OUTAGE_S, CATCH_UP_S = 180, 1800
 def renew(member, records):
     """Updates a leader-election Lease until the process is killed. It is a process, so that the sampling cannot delay it."""
     key, revision = harness.encode('/registry/election/kube-controller-manager'), 0
-    connection = http.client.HTTPSConnection('127.0.0.1', member.port, context=member.tls, timeout=RENEWAL_TIMEOUT_S)
+    connection = http.client.HTTPSConnection(
+        '127.0.0.1', member.port, context=member.tls, timeout=RENEWAL_TIMEOUT_S
+    )
     while True:
         began, error = time.monotonic(), None
         try:
             # A write that has failed may have been applied, so a later revision is no conflict.
-            response = json.loads(harness.post_on(connection, 'kv/txn', {
-                'compare': [{'key': key, 'target': 'MOD', 'result': 'GREATER', 'mod_revision': revision - 1}],
-                'success': [{'request_put': {'key': key, 'value': harness.encode(f'{began:500}')}}]}))
+            response = json.loads(
+                harness.post_on(
+                    connection,
+                    'kv/txn',
+                    {
+                        'compare': [
+                            {
+                                'key': key,
+                                'target': 'MOD',
+                                'result': 'GREATER',
+                                'mod_revision': revision - 1,
+                            }
+                        ],
+                        'success': [
+                            {'request_put': {'key': key, 'value': harness.encode(f'{began:500}')}}
+                        ],
+                    },
+                )
+            )
             assert response.get('succeeded'), response
             revision = int(response['header']['revision'])
         except (AssertionError, OSError, http.client.HTTPException) as failure:
@@ -53,7 +76,9 @@ def thread_seconds(pid):
     seconds = collections.Counter()
     for task in pathlib.Path(f'/proc/{pid}/task').iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The thread has ended.
-            seconds[(task / 'comm').read_text().strip()] += int((task / 'schedstat').read_text().split()[0]) / 1e9
+            seconds[(task / 'comm').read_text().strip()] += (
+                int((task / 'schedstat').read_text().split()[0]) / 1e9
+            )
     return seconds
 
 
@@ -66,7 +91,12 @@ class Incidents:
 
     def run(self):
         began = time.monotonic()
-        for share, incident in (0.04, self.kill_leader), (0.2, self.stop_follower), (0.4, self.replace_member), (0.7, self.back_up):
+        for share, incident in (
+            (0.04, self.kill_leader),
+            (0.2, self.stop_follower),
+            (0.4, self.replace_member),
+            (0.7, self.back_up),
+        ):
             if self.canceled.wait(began + share * 60 * self.plan.minutes - time.monotonic()):
                 return
             incident()
@@ -80,20 +110,33 @@ class Incidents:
 
     def wait_until(self, condition, member):
         def poll():
-            assert member.is_running() and not self.canceled.is_set(), f'the load or {member.name} has ended:\n{member.log_tail()}'
+            assert member.is_running() and not self.canceled.is_set(), (
+                f'the load or {member.name} has ended:\n{member.log_tail()}'
+            )
             return condition()
+
         return harness.wait_until(poll, member.log_tail, timeout=CATCH_UP_S, interval=0.2)
 
     def insist(self, path, request):
         """Repeats a change of the membership, which the cluster refuses shortly after another one."""
-        return self.wait_until(lambda: (reply := self.steady.post(path, request))[0] == 200 and json.loads(reply[1]), self.steady)
+        return self.wait_until(
+            lambda: (reply := self.steady.post(path, request))[0] == 200 and json.loads(reply[1]),
+            self.steady,
+        )
 
     def catch_up(self, member, name, *flags):
         with self.timed(name) as facts:
             member.launch(*flags)
             self.wait_until(lambda: harness.READY in member.log(), member)
-            self.wait_until(lambda: revision_of(self.steady) - revision_of(member) < self.plan.writes_per_second, member)
-            facts['snapshot'] = '\netcd_network_snapshot_receive_success{' in Server.get(member, '/metrics')
+            self.wait_until(
+                lambda: (
+                    revision_of(self.steady) - revision_of(member) < self.plan.writes_per_second
+                ),
+                member,
+            )
+            facts['snapshot'] = '\netcd_network_snapshot_receive_success{' in Server.get(
+                member, '/metrics'
+            )
 
     def follower(self):
         return next(member for member in self.server.members[1:] if not member.is_leader())
@@ -104,7 +147,10 @@ class Incidents:
         old = self.steady.call('maintenance/status', {})['leader']
         with self.timed('election'):
             leader.kill()
-            self.wait_until(lambda: self.steady.call('maintenance/status', {}).get('leader', old) != old, self.steady)
+            self.wait_until(
+                lambda: self.steady.call('maintenance/status', {}).get('leader', old) != old,
+                self.steady,
+            )
         self.catch_up(leader, 'restart')
 
     def stop_follower(self):
@@ -120,7 +166,9 @@ class Incidents:
         member.kill()
         self.insist('cluster/member/remove', {'ID': old})
         shutil.rmtree(member.dir)
-        new = self.insist('cluster/member/add', {'peerURLs': [member.peer_url], 'isLearner': True})['member']['ID']
+        new = self.insist('cluster/member/add', {'peerURLs': [member.peer_url], 'isLearner': True})[
+            'member'
+        ]['ID']
         self.catch_up(member, 'join', '--initial-cluster-state=existing')
         self.insist('cluster/member/promote', {'ID': new})
 
@@ -136,11 +184,15 @@ def measure_alone(server, records):
     server.leader = steady
     listed = time_lists(server, 0, work='paged-list', limit=10_000)
     began, before = time.monotonic(), steady.metric(removed)
-    status, body = steady.post('kv/compaction', {'revision': revision_of(steady), 'physical': True}, timeout=CATCH_UP_S)
+    status, body = steady.post(
+        'kv/compaction', {'revision': revision_of(steady), 'physical': True}, timeout=CATCH_UP_S
+    )
     assert status == 200, body
     capacity = {'Compaction': (steady.metric(removed) - before) / (time.monotonic() - began)}
     before = thread_seconds(server.pid)['apply']
-    updates = server.load(work='txn', keys=100_000, value_bytes=MEAN_WRITE_BYTES, noise=1, seconds=5)['requests']
+    updates = server.load(
+        work='txn', keys=100_000, value_bytes=MEAN_WRITE_BYTES, noise=1, seconds=5
+    )['requests']
     if used := thread_seconds(server.pid)['apply'] - before:  # etcd has no such thread.
         capacity['The applier'] = updates / used
     records.add('alone', list=listed, capacity=capacity)
@@ -157,7 +209,11 @@ def _drive(server, plan, records):
             steady.call('kv/compaction', {'revision': revision})
     assert load.stdout.readline() == 'ready\n', 'kubeload could not write the initial objects'
     load.stdin.close()
-    records.add('start', plan=dataclasses.asdict(plan), version=harness.check_output(server.binary, '--version'))
+    records.add(
+        'start',
+        plan=dataclasses.asdict(plan),
+        version=harness.check_output(server.binary, '--version'),
+    )
     incidents = Incidents(server, plan, records)
     elector = multiprocessing.get_context('fork').Process(target=renew, args=(steady, records))
     elector.start()
@@ -166,10 +222,17 @@ def _drive(server, plan, records):
         try:
             for number, report in enumerate(map(json.loads, load.stdout)):
                 members = [sample_member(member, METRICS) or {} for member in server.members]
-                records.add('sample', load=report, members=members, threads=thread_seconds(steady.process.pid))
+                records.add(
+                    'sample',
+                    load=report,
+                    members=members,
+                    threads=thread_seconds(steady.process.pid),
+                )
                 if number % 6 == 0:
-                    say(f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: {members[0].get("keys", 0):,.0f} keys, '
-                        f'write p99 {report["write_p99_us"] / 1000:,.0f} ms')
+                    say(
+                        f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: {members[0].get("keys", 0):,.0f} keys, '
+                        f'write p99 {report["write_p99_us"] / 1000:,.0f} ms'
+                    )
                 if job.done():
                     job.result()  # Raises the job's exception, if it had one.
             assert elector.is_alive(), 'the leader-election client has ended'

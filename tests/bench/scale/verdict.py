@@ -1,4 +1,5 @@
 """Derives the figures of a run from its records, and compares them with the targets."""
+
 import itertools
 import statistics
 
@@ -25,7 +26,10 @@ def compactions(run):
     for before, after in itertools.pairwise(_samples(run)):
         if began is None and after['members'][0]['compacted'] > before['members'][0]['compacted']:
             began = before['minute']
-        if began is not None and after['members'][0]['compactions'] > before['members'][0]['compactions']:
+        if (
+            began is not None
+            and after['members'][0]['compactions'] > before['members'][0]['compactions']
+        ):
             spans.append((began, after['minute']))
             began = None
     return spans + ([] if began is None else [(began, run['sample'][-1]['minute'])])
@@ -40,22 +44,42 @@ def series(run):
         'Data directory, GB': lambda used, _: used['disk'] / 1e9,
         'Garbage, GB': lambda used, _: (used['size'] - used['in_use']) / 1e9,
         'Age of the running compaction, s': lambda _, sample: sum(
-            60 * (sample['minute'] - began) for began, ended in spans if began < sample['minute'] <= ended)}
-    if any('expiry_backlog' in sample['members'][0] for sample in run['sample']):  # etcd has no such metric.
-        figures['Expired leases that wait'] = lambda _, sample: max(used.get('expiry_backlog', 0) for used in sample['members'])
-    return {title: [(sample['minute'], read(sample['members'][0], sample)) for sample in _samples(run)] for title, read in figures.items()}
+            60 * (sample['minute'] - began)
+            for began, ended in spans
+            if began < sample['minute'] <= ended
+        ),
+    }
+    if any(
+        'expiry_backlog' in sample['members'][0] for sample in run['sample']
+    ):  # etcd has no such metric.
+        figures['Expired leases that wait'] = lambda _, sample: max(
+            used.get('expiry_backlog', 0) for used in sample['members']
+        )
+    return {
+        title: [(sample['minute'], read(sample['members'][0], sample)) for sample in _samples(run)]
+        for title, read in figures.items()
+    }
 
 
 def renewals_by_phase(run):
     """Returns the renewals that overlap each phase. Those that overlap the election count only there."""
-    phases = {incident['name']: [span(incident)] for incident in run['incident']} | {'compaction': compactions(run)}
+    phases = {incident['name']: [span(incident)] for incident in run['incident']} | {
+        'compaction': compactions(run)
+    }
     # In a steady state, as many Events are created as expire.
-    phases['mass expiry'] = [(before['minute'], after['minute']) for before, after in itertools.pairwise(_samples(run))
-                             if after['members'][0]['keys'] < 0.997 * before['members'][0]['keys']]
+    phases['mass expiry'] = [
+        (before['minute'], after['minute'])
+        for before, after in itertools.pairwise(_samples(run))
+        if after['members'][0]['keys'] < 0.997 * before['members'][0]['keys']
+    ]
     found = {}
     for renewal in run['renewal']:
         first, last = span(renewal)
-        names = [name for name, spans in phases.items() if any(began <= last and first <= ended for began, ended in spans)]
+        names = [
+            name
+            for name, spans in phases.items()
+            if any(began <= last and first <= ended for began, ended in spans)
+        ]
         for name in ['election'] if 'election' in names else names or ['ordinary load']:
             found.setdefault(name, []).append(renewal)
     return found
@@ -66,7 +90,10 @@ def _p99(renewals):
 
 
 def _rate(run):
-    return sum(sample['load']['writes'] for sample in run['sample'][:-1]) / run['sample'][-2]['load']['seconds']
+    return (
+        sum(sample['load']['writes'] for sample in run['sample'][:-1])
+        / run['sample'][-2]['load']['seconds']
+    )
 
 
 def failures(run):
@@ -76,18 +103,27 @@ def failures(run):
     plan, phases = Plan(**run['start'][0]['plan']), renewals_by_phase(run)
     incidents = {incident['name']: incident for incident in run['incident']}
     renewals = [renewal for name, some in phases.items() if name != 'election' for renewal in some]
-    found = {'kubeload met an error, a lost write or a wrong event': run['end'][0]['load_status'] != 0,
-             'the run ended before the leases had expired': plan.minutes < plan.full_minutes,
-             'the load did not reach its rate': _rate(run) < 0.95 * plan.writes_per_second,
-             'an incident is missing': 'backup' not in incidents,
-             'the stopped follower needed a snapshot': incidents.get('catch-up', {}).get('snapshot'),
-             'a leader-election write failed': any(renewal['error'] for renewal in renewals),
-             'a compaction outlasted its interval': any(60 * (b - a) > COMPACTION_S / plan.clock for a, b in compactions(run))}
+    found = {
+        'kubeload met an error, a lost write or a wrong event': run['end'][0]['load_status'] != 0,
+        'the run ended before the leases had expired': plan.minutes < plan.full_minutes,
+        'the load did not reach its rate': _rate(run) < 0.95 * plan.writes_per_second,
+        'an incident is missing': 'backup' not in incidents,
+        'the stopped follower needed a snapshot': incidents.get('catch-up', {}).get('snapshot'),
+        'a leader-election write failed': any(renewal['error'] for renewal in renewals),
+        'a compaction outlasted its interval': any(
+            60 * (b - a) > COMPACTION_S / plan.clock for a, b in compactions(run)
+        ),
+    }
     if plan.minutes >= FEWEST_MINUTES:
-        found['a leader-election write waited too long'] = any(renewal['seconds'] > LONGEST_WAIT_S for renewal in renewals)
+        found['a leader-election write waited too long'] = any(
+            renewal['seconds'] > LONGEST_WAIT_S for renewal in renewals
+        )
         limit = max(P99_FACTOR * _p99(phases['ordinary load']), P99_FLOOR_S)
-        found |= {f'the p99 is too high during: {name}': _p99(phases[name]) > limit
-                  for name in ('mass expiry', 'compaction', 'join', 'backup') if name in phases}
+        found |= {
+            f'the p99 is too high during: {name}': _p99(phases[name]) > limit
+            for name in ('mass expiry', 'compaction', 'join', 'backup')
+            if name in phases
+        }
         for title, points in series(run).items():
             values = [value for _, value in points]
             found[f'"{title}" grows'] = grows(values, share=0, least=0.05 * max(values))
@@ -109,15 +145,31 @@ def report(run):
     figures = {title: [value for _, value in points] for title, points in series(run).items()}
     took = {incident['name']: f'{incident["seconds"]:.1f}' for incident in run['incident']}
     first, last = run['sample'][0], run['sample'][-2]
-    shares = {name: (seconds - first['threads'].get(name, 0)) / 60 / (last['minute'] - first['minute'])
-              for name, seconds in sorted(last['threads'].items())}
+    shares = {
+        name: (seconds - first['threads'].get(name, 0)) / 60 / (last['minute'] - first['minute'])
+        for name, seconds in sorted(last['threads'].items())
+    }
     reasons = failures(run)
-    return '\n'.join([
-        str(Plan(**run['start'][0]['plan'])), f'{last["minute"]:.0f} minutes at {_rate(run):,.0f} writes a second', '',
-        '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |', '|---' * 6 + '|',
-        *(f'| {name} | {took.get(name, "")} | {len(some):,} | {sum(bool(each["error"]) for each in some)} | {1000 * _p99(some):,.0f} | '
-          f'{1000 * max(each["seconds"] for each in some):,.0f} |' for name, some in renewals_by_phase(run).items()), '',
-        *(f'{title}: {min(values):.3g} to {max(values):.3g}, median {statistics.median(values):.3g}' for title, values in figures.items()),
-        'Busy threads: ' + ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01),
-        *_costs(run),
-        'FAILED: ' + '; '.join(reasons) if reasons else 'The run has passed.'])
+    return '\n'.join(
+        [
+            str(Plan(**run['start'][0]['plan'])),
+            f'{last["minute"]:.0f} minutes at {_rate(run):,.0f} writes a second',
+            '',
+            '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |',
+            '|---' * 6 + '|',
+            *(
+                f'| {name} | {took.get(name, "")} | {len(some):,} | {sum(bool(each["error"]) for each in some)} | {1000 * _p99(some):,.0f} | '
+                f'{1000 * max(each["seconds"] for each in some):,.0f} |'
+                for name, some in renewals_by_phase(run).items()
+            ),
+            '',
+            *(
+                f'{title}: {min(values):.3g} to {max(values):.3g}, median {statistics.median(values):.3g}'
+                for title, values in figures.items()
+            ),
+            'Busy threads: '
+            + ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01),
+            *_costs(run),
+            'FAILED: ' + '; '.join(reasons) if reasons else 'The run has passed.',
+        ]
+    )

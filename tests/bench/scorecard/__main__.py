@@ -2,6 +2,7 @@
 
 Each measured part replaces that part in the results file. The exit status is 1 if a selected part has a failure.
 """
+
 import argparse
 import contextlib
 import json
@@ -12,9 +13,9 @@ import sys
 import time
 import traceback
 
+from tests.bench.servers import Bench, common_options, say
 from tests.harness import ROOT, check_output, golang
 from tests.harness.prepare import build_preset, prepare, run_or_exit
-from tests.bench.servers import Bench, common_options, say
 
 from . import cluster, floods, pages, reads, writes
 from .candidate import Candidate
@@ -38,6 +39,7 @@ TRIAL_SECONDS_MAX = 300
 def time_limit(seconds):
     def expire(*_):
         raise RuntimeError(f'the trial did not end within {seconds:.0f} seconds')
+
     signal.signal(signal.SIGALRM, expire)
     signal.alarm(int(seconds))
     try:
@@ -53,13 +55,20 @@ def run_trial(trial, candidate, part):
             for load, figures in trial(candidate):
                 say(f'  {time.strftime("%X")} {candidate.name}: {load}')
                 for figure, value in figures.items():
-                    runs = part['loads'].setdefault(load, {}).setdefault(figure, {}).setdefault(candidate.name, [])
+                    runs = (
+                        part['loads']
+                        .setdefault(load, {})
+                        .setdefault(figure, {})
+                        .setdefault(candidate.name, [])
+                    )
                     runs.append(value if value == KILLED else float(f'{value:.4g}'))
                 if candidate.name == OURS and KILLED in figures.values():
                     part['failures'].append([OURS, f'{load}: the member was killed'])
     except Exception as error:
         traceback.print_exc()
-        part['failures'].append([candidate.name, f'{type(error).__name__}: {error}'.splitlines()[0]])
+        part['failures'].append(
+            [candidate.name, f'{type(error).__name__}: {error}'.splitlines()[0]]
+        )
 
 
 def version_of(binary):
@@ -70,12 +79,21 @@ def version_of(binary):
 def measure_part(trials, bench, servers, options):
     """Runs each trial on all servers in turn, and returns the part's results. The order is reversed after each run."""
     memory = os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE')
-    part = {'date': time.strftime('%F'), 'machine': f'{len(os.sched_getaffinity(0))} cores, {memory / 2**30:.0f} GiB',
-            'runs': options.runs, 'scale': options.scale, 'versions': {name: version_of(binary) for name, binary in servers.items()},
-            'failures': [], 'loads': {}}
+    part = {
+        'date': time.strftime('%F'),
+        'machine': f'{len(os.sched_getaffinity(0))} cores, {memory / 2**30:.0f} GiB',
+        'runs': options.runs,
+        'scale': options.scale,
+        'versions': {name: version_of(binary) for name, binary in servers.items()},
+        'failures': [],
+        'loads': {},
+    }
     for trial in trials:
         with contextlib.ExitStack() as cleanups:
-            candidates = [Candidate(name, binary, bench, options, cleanups) for name, binary in servers.items()]
+            candidates = [
+                Candidate(name, binary, bench, options, cleanups)
+                for name, binary in servers.items()
+            ]
             for _ in range(options.runs):
                 for candidate in candidates:
                     run_trial(trial, candidate, part)
@@ -85,29 +103,71 @@ def measure_part(trials, bench, servers, options):
 
 def find_servers(options):
     """Returns the binaries by name. Builds Mainstay and etcd unless the command line names them."""
-    servers = {OURS: None, ETCD: None} | {name: pathlib.Path(path).resolve() for name, path in options.servers}
+    servers = {OURS: None, ETCD: None} | {
+        name: pathlib.Path(path).resolve() for name, path in options.servers
+    }
     if not servers[OURS]:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
-        servers[OURS] = prepare('building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')) / 'mainstay'
+        servers[OURS] = (
+            prepare(
+                'building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')
+            )
+            / 'mainstay'
+        )
     if not servers[ETCD]:
         # golang.build_etcd() turns off inlining, so its binary would be unfair to measure.
         servers[ETCD] = ROOT / 'build/benchmarks/etcd'
-        prepare('building etcd', lambda: golang.go(
-            golang.MODULE, 'build', '-buildvcs=false', '-o', servers[ETCD], golang.ETCD_COMMANDS['etcd']))
+        prepare(
+            'building etcd',
+            lambda: golang.go(
+                golang.MODULE,
+                'build',
+                '-buildvcs=false',
+                '-o',
+                servers[ETCD],
+                golang.ETCD_COMMANDS['etcd'],
+            ),
+        )
     return servers
 
 
 def parse_options():
     parser = argparse.ArgumentParser(prog='tools/dev scorecard', description=__doc__)
-    parser.add_argument('servers', metavar='NAME=BINARY', nargs='*', type=lambda text: text.split('=', 1),
-                        help=f'the servers to measure; {OURS} and {ETCD} are built unless they are named')
-    parser.add_argument('--only', metavar='PART,...', type=lambda text: text.split(','), default=list(PARTS),
-                        help=f'any of {", ".join(PARTS)} (default: all)')
-    parser.add_argument('--report', action='store_true', help='measure nothing, and report the saved results')
-    parser.add_argument('--results', metavar='FILE', type=pathlib.Path, help='use this results file, and leave the pages unchanged')
-    parser.add_argument('--runs', type=int, default=3, help='the number of runs for each server (default: 3)')
-    parser.add_argument('--scale', type=float, default=1, help='multiplies sizes and durations; needs --results')
-    parser.add_argument('--kube', metavar='DIR', type=pathlib.Path, help='the directory of kube-apiserver (default: install it)')
+    parser.add_argument(
+        'servers',
+        metavar='NAME=BINARY',
+        nargs='*',
+        type=lambda text: text.split('=', 1),
+        help=f'the servers to measure; {OURS} and {ETCD} are built unless they are named',
+    )
+    parser.add_argument(
+        '--only',
+        metavar='PART,...',
+        type=lambda text: text.split(','),
+        default=list(PARTS),
+        help=f'any of {", ".join(PARTS)} (default: all)',
+    )
+    parser.add_argument(
+        '--report', action='store_true', help='measure nothing, and report the saved results'
+    )
+    parser.add_argument(
+        '--results',
+        metavar='FILE',
+        type=pathlib.Path,
+        help='use this results file, and leave the pages unchanged',
+    )
+    parser.add_argument(
+        '--runs', type=int, default=3, help='the number of runs for each server (default: 3)'
+    )
+    parser.add_argument(
+        '--scale', type=float, default=1, help='multiplies sizes and durations; needs --results'
+    )
+    parser.add_argument(
+        '--kube',
+        metavar='DIR',
+        type=pathlib.Path,
+        help='the directory of kube-apiserver (default: install it)',
+    )
     common_options(parser)
     options = parser.parse_intermixed_args()
     if unknown := set(options.only) - set(PARTS):
@@ -133,7 +193,9 @@ def main():
         path.parent.mkdir(parents=True, exist_ok=True)
         with Bench(options.dir, options.binaries) as bench:
             for name in options.only:
-                results[name] = prepare(name, lambda: measure_part(PARTS[name], bench, servers, options))
+                results[name] = prepare(
+                    name, lambda: measure_part(PARTS[name], bench, servers, options)
+                )
                 results = {name: results[name] for name in PARTS if name in results}
                 pages.save_results(path, results)
     selected = {name: results[name] for name in options.only if name in results}
@@ -142,7 +204,11 @@ def main():
         for page, text in pages.render(results).items():
             page.write_text(text)
     problems = [f'{name}: not measured' for name in options.only if name not in results]
-    problems += [f'{name}, {server}: {why}' for name, part in selected.items() for server, why in part['failures']]
+    problems += [
+        f'{name}, {server}: {why}'
+        for name, part in selected.items()
+        for server, why in part['failures']
+    ]
     for problem in dict.fromkeys(problems):
         print('FAILED', problem)
     sys.exit(1 if problems else 0)

@@ -1,4 +1,5 @@
 """What all trials share: the server under test, its filled store, and ways to observe it."""
+
 import contextlib
 import json
 import shutil
@@ -6,8 +7,8 @@ import signal
 import threading
 import time
 
-from tests.harness import encode
 from tests.bench.servers import Server, finish
+from tests.harness import encode
 
 MB = 1e6
 ONE = {'connections': 1, 'streams': 1}  # The flags of `load` for one request at a time.
@@ -47,7 +48,14 @@ class Candidate:
             server = self._cleanups.enter_context(Server(self.bench, self.binary, tls=True))
             try:
                 server.start()
-                run_kubeload(server, nodes=self.count(pods / 30), pods=self.count(pods), updates=self.count(updates), seconds=0, **flags)
+                run_kubeload(
+                    server,
+                    nodes=self.count(pods / 30),
+                    pods=self.count(pods),
+                    updates=self.count(updates),
+                    seconds=0,
+                    **flags,
+                )
                 self.settle(server)
             finally:
                 server.kill()
@@ -75,6 +83,7 @@ def run_kubeload(server, when_ready=lambda: None, **flags):
         if line := generator.stdout.readline():
             return line
         raise RuntimeError(f'kubeload exited with status {generator.wait()}')
+
     read_line()
     when_ready()
     with usage(server) as used:
@@ -82,7 +91,9 @@ def run_kubeload(server, when_ready=lambda: None, **flags):
         result = json.loads(read_line())
     generator.communicate('')
     if result['lost']:
-        raise RuntimeError(f'{result["lost"]} requests or events failed, were wrong or did not arrive')
+        raise RuntimeError(
+            f'{result["lost"]} requests or events failed, were wrong or did not arrive'
+        )
     return used | result
 
 
@@ -96,13 +107,17 @@ def usage(server):
         with contextlib.suppress(ProcessLookupError, FileNotFoundError):
             while not over.wait(0.05):
                 samples.append(server.anonymous_bytes())
+
     sampler = threading.Thread(target=sample)
     sampler.start()
     try:
         begin, cpu = time.monotonic(), server.cpu_seconds()
         yield used
-        used.update(seconds=time.monotonic() - begin, cpu_seconds=server.cpu_seconds() - cpu,
-                    anonymous_mb=max(*samples, server.anonymous_bytes()) / MB)
+        used.update(
+            seconds=time.monotonic() - begin,
+            cpu_seconds=server.cpu_seconds() - cpu,
+            anonymous_mb=max(*samples, server.anonymous_bytes()) / MB,
+        )
     finally:
         over.set()
         sampler.join()
@@ -110,7 +125,9 @@ def usage(server):
 
 def revision_of(member):
     """Returns the revision that the member has applied."""
-    return int(member.call('kv/range', {'key': encode('none'), 'serializable': True})['header']['revision'])
+    return int(
+        member.call('kv/range', {'key': encode('none'), 'serializable': True})['header']['revision']
+    )
 
 
 @contextlib.contextmanager
@@ -118,8 +135,18 @@ def quiet_client(server, rate=100, member=None, **flags):
     """Sends `rate` small puts a second during the `with` block. Yields a dict that then gets the report of `load`."""
     member = member or server.leader
     result, before = {}, revision_of(member)
-    client = server.start_load(work='put', prefix=QUIET_PREFIX, keys=10, value_bytes=500, rate=rate, seconds=1e6,
-                               port=member.port, pid='', **ONE, **flags)
+    client = server.start_load(
+        work='put',
+        prefix=QUIET_PREFIX,
+        keys=10,
+        value_bytes=500,
+        rate=rate,
+        seconds=1e6,
+        port=member.port,
+        pid='',
+        **ONE,
+        **flags,
+    )
     server.wait_until(lambda: revision_of(member) > before)
     yield result
     client.send_signal(signal.SIGUSR1)

@@ -1,4 +1,5 @@
 """Limits the memory of a process as a container does, with cgroup v1 or v2."""
+
 import contextlib
 import os
 import pathlib
@@ -36,7 +37,9 @@ class MemoryCgroup(contextlib.ExitStack):
             if not self._v1:
                 self._enable_controller(parent)
             self._dir = self._make_child(parent, 'member')
-            (self._dir / ('memory.limit_in_bytes' if self._v1 else 'memory.max')).write_text(str(limit))
+            (self._dir / ('memory.limit_in_bytes' if self._v1 else 'memory.max')).write_text(
+                str(limit)
+            )
             swap = self._dir / ('memory.swappiness' if self._v1 else 'memory.swap.max')
             if swap.exists():  # A kernel without swap lacks the file.
                 swap.write_text('0')
@@ -63,7 +66,9 @@ class MemoryCgroup(contextlib.ExitStack):
     def wrap(self, binary, directory):
         """Returns a script in `directory` that runs `binary` in the cgroup, so that the binary sees the limit when it starts."""
         script = directory / 'limited'
-        script.write_text(f'#!/bin/sh -e\necho $$ >{shlex.quote(str(self._dir))}/cgroup.procs\nexec {shlex.quote(str(binary))} "$@"\n')
+        script.write_text(
+            f'#!/bin/sh -e\necho $$ >{shlex.quote(str(self._dir))}/cgroup.procs\nexec {shlex.quote(str(binary))} "$@"\n'
+        )
         script.chmod(0o755)
         return script
 

@@ -1,4 +1,5 @@
 """Draws Mainstay's figures as shares of etcd's."""
+
 from tests.bench.svg import image, text
 
 from .figures import AHEAD, BEHIND, TIE
@@ -21,8 +22,17 @@ def draw(rows):
     for i, row in enumerate(rows):
         y, length = TOP + i * STEP, row.ratio() * etcd_length
         share = '–'.join(str(max(1, round(100 * ratio))) for ratio in row.ratios()) + '%'
-        parts += [text(16, y + 10, row.load), text(16, y + 25, row.figure.rsplit(', ', 1)[0], 'quiet'),
-                  _bar(y, etcd_length, '#e4e8ec'), _bar(y, length, COLORS[row.verdict()]),
-                  _bar(y, 1, '#ffffff', LEFT + etcd_length),
-                  text(LEFT + length + 8, y + 17, share + (', a tie' if row.verdict() == TIE else ''), 'bold')]
+        parts += [
+            text(16, y + 10, row.load),
+            text(16, y + 25, row.figure.rsplit(', ', 1)[0], 'quiet'),
+            _bar(y, etcd_length, '#e4e8ec'),
+            _bar(y, length, COLORS[row.verdict()]),
+            _bar(y, 1, '#ffffff', LEFT + etcd_length),
+            text(
+                LEFT + length + 8,
+                y + 17,
+                share + (', a tie' if row.verdict() == TIE else ''),
+                'bold',
+            ),
+        ]
     return image(TITLE, WIDTH, height, parts)

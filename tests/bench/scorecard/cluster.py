@@ -1,4 +1,5 @@
 """The trials of an idle cluster and of a cluster that loses its leader."""
+
 import functools
 import signal
 import time
@@ -12,11 +13,18 @@ WRITES_PER_SECOND = 500
 
 def idle(candidate):
     with candidate.start(members=3) as server:
-        time.sleep(candidate.seconds(7))  # Members open the last connections to each other after five seconds.
+        time.sleep(
+            candidate.seconds(7)
+        )  # Members open the last connections to each other after five seconds.
         with usage(server) as used:
             time.sleep(candidate.seconds(5))
-        yield 'An idle member', {'CPU time per second, µs': 1e6 * used['cpu_seconds'] / used['seconds'] / 3,
-                                 'Memory, MB': used['anonymous_mb']}
+        yield (
+            'An idle member',
+            {
+                'CPU time per second, µs': 1e6 * used['cpu_seconds'] / used['seconds'] / 3,
+                'Memory, MB': used['anonymous_mb'],
+            },
+        )
 
 
 def failover(candidate, load, how):
@@ -26,6 +34,7 @@ def failover(candidate, load, how):
 
         def leader():
             return follower.call('maintenance/status', {}).get('leader')
+
         old = leader()
         # etcd holds the writes that it forwarded to the old leader for seconds, so the client does not wait for them.
         with quiet_client(server, WRITES_PER_SECOND, follower, drain=0) as writes:
@@ -36,5 +45,11 @@ def failover(candidate, load, how):
         yield load, {'Pause of writes, ms': writes['longest_gap_us'] / 1000}
 
 
-FAILOVERS = [functools.partial(failover, load=f'The leader is {what} ({how.name})', how=how)
-             for what, how in (('killed', signal.SIGKILL), ('frozen', signal.SIGSTOP), ('stopped', signal.SIGTERM))]
+FAILOVERS = [
+    functools.partial(failover, load=f'The leader is {what} ({how.name})', how=how)
+    for what, how in (
+        ('killed', signal.SIGKILL),
+        ('frozen', signal.SIGSTOP),
+        ('stopped', signal.SIGTERM),
+    )
+]

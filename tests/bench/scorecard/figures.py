@@ -1,4 +1,5 @@
 """Summarizes the runs of one figure, and decides which server is ahead."""
+
 import dataclasses
 import statistics
 
@@ -62,11 +63,17 @@ class Row:
         """Returns the verdict as text, with the ratio unless it is a tie."""
         verdict = self.verdict(other)
         text = f'**{verdict}**' if verdict == BEHIND else verdict
-        ratios = '–'.join(number(ratio) if ratio >= 0.99 else f'{ratio:#.2g}' for ratio in self.ratios(other))
+        ratios = '–'.join(
+            number(ratio) if ratio >= 0.99 else f'{ratio:#.2g}' for ratio in self.ratios(other)
+        )
         return f'{text}, {ratios} ×' if ratios and verdict != TIE else text
 
 
 def rows_of(*parts):
     """Returns the rows of the results of these parts."""
-    return [Row(load, figure, runs, part['runs'])
-            for part in parts for load, figures in part['loads'].items() for figure, runs in figures.items()]
+    return [
+        Row(load, figure, runs, part['runs'])
+        for part in parts
+        for load, figures in part['loads'].items()
+        for figure, runs in figures.items()
+    ]

@@ -1,4 +1,5 @@
 """Turns results into text. A page receives the block NAME between `<!-- scorecard: NAME -->` and `<!-- end -->`."""
+
 import collections
 import json
 import re
@@ -27,7 +28,11 @@ HEADLINES = [
 
 def save_results(path, results):
     """Replaces the results file. The runs of one figure share a line."""
-    text = re.sub(r'(?s)\{\n {5}".*?\}', lambda runs: json.dumps(json.loads(runs[0])), json.dumps(results, indent=1, ensure_ascii=False))
+    text = re.sub(
+        r'(?s)\{\n {5}".*?\}',
+        lambda runs: json.dumps(json.loads(runs[0])),
+        json.dumps(results, indent=1, ensure_ascii=False),
+    )
     partial = path.with_suffix('.partial')
     partial.write_text(text + '\n')
     partial.replace(path)
@@ -36,30 +41,54 @@ def save_results(path, results):
 def table(rows, others=(ETCD,)):
     if not rows:
         return 'There are no such figures.'
-    lines = [[row.load if i == 0 or row.load != rows[i - 1].load else '', row.figure, *map(row.cell, [OURS, *others]),
-              *map(row.comparison, others)] for i, row in enumerate(rows)]
-    return report.table(['Load', 'Figure', OURS, *others, *(f'Against {other}' for other in others)], lines)
+    lines = [
+        [
+            row.load if i == 0 or row.load != rows[i - 1].load else '',
+            row.figure,
+            *map(row.cell, [OURS, *others]),
+            *map(row.comparison, others),
+        ]
+        for i, row in enumerate(rows)
+    ]
+    return report.table(
+        ['Load', 'Figure', OURS, *others, *(f'Against {other}' for other in others)], lines
+    )
 
 
 def tally(rows, other=ETCD):
     counts = collections.Counter(row.verdict(other) for row in rows)
     failed = f' Runs of {counts[UNKNOWN]} failed.' if counts[UNKNOWN] else ''
-    return f'Of {len(rows)} figures, Mainstay is ahead of {other} in {counts[AHEAD]}, tied in {counts[TIE]} and behind in ' \
-           f'{counts[BEHIND]}.{failed}'
+    return (
+        f'Of {len(rows)} figures, Mainstay is ahead of {other} in {counts[AHEAD]}, tied in {counts[TIE]} and behind in '
+        f'{counts[BEHIND]}.{failed}'
+    )
 
 
 def conditions(results):
     """Returns a table that says what was measured when. Parts with the same conditions share a line."""
     groups = collections.defaultdict(list)
     for name, part in results.items():
-        groups[part['date'], part['versions'][OURS], part['versions'][ETCD], part['machine'], str(part['runs'])].append(name)
-    return report.table(['Parts', 'Date', OURS, ETCD, 'Machine', 'Runs'],
-                        [[', '.join(names) if len(groups) > 1 else 'all', *group] for group, names in groups.items()])
+        groups[
+            part['date'],
+            part['versions'][OURS],
+            part['versions'][ETCD],
+            part['machine'],
+            str(part['runs']),
+        ].append(name)
+    return report.table(
+        ['Parts', 'Date', OURS, ETCD, 'Machine', 'Runs'],
+        [
+            [', '.join(names) if len(groups) > 1 else 'all', *group]
+            for group, names in groups.items()
+        ],
+    )
 
 
 def part_block(part):
     failed = any(server in (OURS, ETCD) for server, _ in part['failures'])
-    return table(rows_of(part)) + ('\n\n**Some runs of this part failed.** The results file has the reasons.' if failed else '')
+    return table(rows_of(part)) + (
+        '\n\n**Some runs of this part failed.** The results file has the reasons.' if failed else ''
+    )
 
 
 def render(results):
@@ -68,12 +97,19 @@ def render(results):
     by_name = {(row.load, row.figure): row for row in rows}
     headlines = [by_name.get(name, Row(*name, runs={}, planned_runs=1)) for name in HEADLINES]
     blocks = {name: part_block(part) for name, part in results.items()} | {
-        'headlines': table(headlines), 'tally': tally(rows), 'conditions': conditions(results),
-        'losses': table([row for row in rows if row.verdict() == BEHIND])}
+        'headlines': table(headlines),
+        'tally': tally(rows),
+        'conditions': conditions(results),
+        'losses': table([row for row in rows if row.verdict() == BEHIND]),
+    }
 
     def fill(marked):
         return f'{marked[1]}\n\n{blocks.get(marked[2], "This part has not been measured.")}\n\n'
-    texts = {page: re.sub(r'(?s)(<!-- scorecard: (\w+) -->).*?(?=<!-- end -->)', fill, page.read_text()) for page in PAGES}
+
+    texts = {
+        page: re.sub(r'(?s)(<!-- scorecard: (\w+) -->).*?(?=<!-- end -->)', fill, page.read_text())
+        for page in PAGES
+    }
     return texts | {CHART: chart.draw(headlines)}
 
 
@@ -86,6 +122,9 @@ def terminal_report(results):
         for other in others:
             rows_beside[other] += rows_of(part)
     for other, rows in rows_beside.items():
-        sections += [f'## Where Mainstay loses to {other}', table([row for row in rows if row.verdict(other) == BEHIND], [other]),
-                     tally(rows, other)]
+        sections += [
+            f'## Where Mainstay loses to {other}',
+            table([row for row in rows if row.verdict(other) == BEHIND], [other]),
+            tally(rows, other),
+        ]
     return '\n\n'.join(sections)

@@ -1,4 +1,5 @@
 """The trials on stores that are filled with pods: lists, other reads, maintenance, and the start of an API server."""
+
 import contextlib
 import functools
 import os
@@ -18,7 +19,10 @@ PAGED = {'work': 'paged-list', 'limit': 500}
 def time_lists(server, seconds, work='list', **flags):
     """Lists the pods back to back for `seconds`, and at least once. Returns the figures of one list."""
     result = server.load(work=work, seconds=seconds, **PODS, **ONE, **flags)
-    return {'Time, ms': 1000 * result['seconds'] / result['requests'], 'CPU time, ms': result['server_cpu_us'] / 1000}
+    return {
+        'Time, ms': 1000 * result['seconds'] / result['requests'],
+        'CPU time, ms': result['server_cpu_us'] / 1000,
+    }
 
 
 @contextlib.contextmanager
@@ -27,7 +31,9 @@ def busy_host(processes_per_core):
     with contextlib.ExitStack() as stack:
         for _ in range(processes_per_core * len(os.sched_getaffinity(0))):
             # The loop also ends if this process is killed.
-            process = stack.enter_context(subprocess.Popen(['sh', '-c', 'while kill -0 $PPID; do :; done']))
+            process = stack.enter_context(
+                subprocess.Popen(['sh', '-c', 'while kill -0 $PPID; do :; done'])
+            )
             stack.callback(process.kill)
         yield
 
@@ -45,13 +51,19 @@ def lists(candidate, values, **flags):
                 yield 'Lists of 80 MB on a busy host', time_lists(server, candidate.seconds(2))
 
 
-LISTS = [functools.partial(lists, values='pods'), functools.partial(lists, values='encrypted pods', encrypted=1),
-         functools.partial(lists, values='compressed values', compressed=1)]
+LISTS = [
+    functools.partial(lists, values='pods'),
+    functools.partial(lists, values='encrypted pods', encrypted=1),
+    functools.partial(lists, values='compressed values', compressed=1),
+]
 
 
 def disk_space(server):
     store, wal = server.space_bytes()
-    return {'Disk space of the store, MB': store / MB, 'Disk space with the WAL, MB': (store + wal) / MB}
+    return {
+        'Disk space of the store, MB': store / MB,
+        'Disk space with the WAL, MB': (store + wal) / MB,
+    }
 
 
 def large_store(candidate):
@@ -60,14 +72,20 @@ def large_store(candidate):
         yield '1 GB of pods with history', disk_space(server)
         yield from large_reads(candidate, server)
         yield 'Compaction', beside_writes(server, compact)
-        yield 'Snapshot', beside_writes(server, lambda _: server.load(work='snapshot', seconds=0, **ONE))
+        yield (
+            'Snapshot',
+            beside_writes(server, lambda _: server.load(work='snapshot', seconds=0, **ONE)),
+        )
         yield 'A member joins', beside_writes(server, join)
 
 
 def defragmentation(candidate):
     with candidate.pod_store(pods=10_000, updates=3000, pod_bytes=8000) as server:
         compact(server)
-        yield 'Defragmentation of 80 MB', beside_writes(server, lambda _: server.leader.call('maintenance/defragment', {}))
+        yield (
+            'Defragmentation of 80 MB',
+            beside_writes(server, lambda _: server.leader.call('maintenance/defragment', {})),
+        )
 
 
 def large_reads(candidate, server):
@@ -75,13 +93,29 @@ def large_reads(candidate, server):
         first = time_lists(server, 0)
     yield 'First list of 1 GB after a restart', first | {'Memory, MB': used['anonymous_mb']}
     yield 'Paged list of 1 GB', time_lists(server, 0, **PAGED)
-    for seed, (load, flags) in enumerate({'Point reads of old pods': {'streams': 10}, 'Point reads of old pods, one client': ONE}.items()):
-        result = server.load(work='get-listed', seconds=candidate.seconds(1), seed=seed, **PODS, **flags)
-        yield load, {'Requests/s': result['per_second'], 'CPU time per request, µs': result['server_cpu_us']}
+    for seed, (load, flags) in enumerate(
+        {
+            'Point reads of old pods': {'streams': 10},
+            'Point reads of old pods, one client': ONE,
+        }.items()
+    ):
+        result = server.load(
+            work='get-listed', seconds=candidate.seconds(1), seed=seed, **PODS, **flags
+        )
+        yield (
+            load,
+            {
+                'Requests/s': result['per_second'],
+                'CPU time per request, µs': result['server_cpu_us'],
+            },
+        )
     events = candidate.count(10_000)
     result = server.load(work='watch-catch-up', keys=events, seconds=0, **PODS, **ONE)
     assert result['events'] == events, f'the watch got {result["events"]} of {events} events'
-    yield 'Watch catch-up of 10,000 events', {'Time, ms': 1000 * result['seconds'], 'CPU time per event, µs': result['server_cpu_us']}
+    yield (
+        'Watch catch-up of 10,000 events',
+        {'Time, ms': 1000 * result['seconds'], 'CPU time per event, µs': result['server_cpu_us']},
+    )
 
 
 def beside_writes(server, action):
@@ -102,14 +136,18 @@ def join(server):
     revision, learner = revision_of(server.leader), server.add_member()
     server.leader.call('cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True})
     learner.start('--initial-cluster-state=existing')
-    server.wait_until(lambda: server.get(learner, '/version') and revision_of(learner) >= revision, interval=0.05)
+    server.wait_until(
+        lambda: server.get(learner, '/version') and revision_of(learner) >= revision, interval=0.05
+    )
 
 
 def find_kube(options):
     try:
         directory = options.kube or conda.kubernetes()
     except SystemExit as error:
-        raise RuntimeError('kube-apiserver could not be installed; name its directory with --kube') from error
+        raise RuntimeError(
+            'kube-apiserver could not be installed; name its directory with --kube'
+        ) from error
     if not (directory / 'kube-apiserver').exists():
         raise RuntimeError(f'{directory} has no kube-apiserver; correct --kube')
     return directory
@@ -117,24 +155,46 @@ def find_kube(options):
 
 def api_server(kube, server):
     """Starts a kube-apiserver on the store, for use in a `with` statement."""
-    work, port, pki = server.bench.dir / 'apiserver', server.cluster.reserve_port(), server.bench.certificates()
+    work, port, pki = (
+        server.bench.dir / 'apiserver',
+        server.cluster.reserve_port(),
+        server.bench.certificates(),
+    )
     tls = pki / 'ca.crt', pki / 'client.crt', pki / 'client.key'
-    return contextlib.closing(ApiServer(kube, work, f'https://{server.leader.address}', port, tls=tls))
+    return contextlib.closing(
+        ApiServer(kube, work, f'https://{server.leader.address}', port, tls=tls)
+    )
 
 
 def api_server_start(candidate):
     kube = find_kube(candidate.options)
-    with candidate.pod_store(pods=50_000, updates=10_000, pod_bytes=8000) as server, contextlib.ExitStack() as stack:
+    with (
+        candidate.pod_store(pods=50_000, updates=10_000, pod_bytes=8000) as server,
+        contextlib.ExitStack() as stack,
+    ):
         with usage(server) as used:
             api = stack.enter_context(api_server(kube, server))
             # The API server refuses this list until its watch cache holds all pods.
             cached = {'resourceVersion': 0, 'fieldSelector': 'spec.nodeName=none'}
-            server.wait_until(lambda: api.call('GET', '/api/v1/pods', query=cached)[0] == 200, interval=0.05)
-        pods = 1 + api.call('GET', '/api/v1/pods', query={'limit': 1})[1]['metadata']['remainingItemCount']
+            server.wait_until(
+                lambda: api.call('GET', '/api/v1/pods', query=cached)[0] == 200, interval=0.05
+            )
+        pods = (
+            1
+            + api.call('GET', '/api/v1/pods', query={'limit': 1})[1]['metadata'][
+                'remainingItemCount'
+            ]
+        )
         assert pods == candidate.count(50_000), f'the API server has {pods} pods'
-        yield 'An API server starts on 50,000 pods', {
-            'Time, ms': 1000 * used['seconds'], 'CPU time, ms': 1000 * used['cpu_seconds'],
-            'Memory, MB': used['anonymous_mb'], 'Memory with mapped files, MB': server.peak_bytes() / MB}
+        yield (
+            'An API server starts on 50,000 pods',
+            {
+                'Time, ms': 1000 * used['seconds'],
+                'CPU time, ms': 1000 * used['cpu_seconds'],
+                'Memory, MB': used['anonymous_mb'],
+                'Memory with mapped files, MB': server.peak_bytes() / MB,
+            },
+        )
         with quiet_client(server, rate=500):
             took = [time_consistent_list(api) for _ in range(10)]
         yield 'Consistent lists beside other writes', {'Time, ms': 1000 * statistics.mean(took)}

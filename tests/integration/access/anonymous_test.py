@@ -1,4 +1,5 @@
 """Calls every method without credentials, in every state of a member whose cluster has authentication enabled."""
+
 import concurrent.futures
 import contextlib
 import http.client
@@ -19,11 +20,19 @@ CLOSED = 'the connection was closed'
 
 # The requests of the methods that would reject an empty request before they check a permission.
 KEY, JSON_KEY = field(1, SECRET.encode()), {'key': encode(SECRET)}
-GRPC_REQUESTS = {**dict.fromkeys(['Range', 'RangeStream', 'Put', 'DeleteRange', 'Unlock', 'UserGet'], KEY),
-                 **dict.fromkeys(['Proclaim', 'Resign'], field(1, field(2, b'k'))), 'Txn': field(2, field(1, KEY)), 'Watch': field(1, KEY)}
-JSON_REQUESTS = {**dict.fromkeys(['range', 'put', 'deleterange', 'unlock'], JSON_KEY),
-                 **dict.fromkeys(['proclaim', 'resign'], {'leader': JSON_KEY}), 'get': {'name': 'root'},
-                 'txn': {'success': [{'request_range': JSON_KEY}]}, 'watch': {'create_request': JSON_KEY}}
+GRPC_REQUESTS = {
+    **dict.fromkeys(['Range', 'RangeStream', 'Put', 'DeleteRange', 'Unlock', 'UserGet'], KEY),
+    **dict.fromkeys(['Proclaim', 'Resign'], field(1, field(2, b'k'))),
+    'Txn': field(2, field(1, KEY)),
+    'Watch': field(1, KEY),
+}
+JSON_REQUESTS = {
+    **dict.fromkeys(['range', 'put', 'deleterange', 'unlock'], JSON_KEY),
+    **dict.fromkeys(['proclaim', 'resign'], {'leader': JSON_KEY}),
+    'get': {'name': 'root'},
+    'txn': {'success': [{'request_range': JSON_KEY}]},
+    'watch': {'create_request': JSON_KEY},
+}
 
 
 def grpc_methods():
@@ -37,30 +46,58 @@ def grpc_methods():
 
 
 def literals(pattern, *sources):
-    return sorted({found for source in sources for found in re.findall(f'"{pattern}"', (ROOT / 'src/api' / source).read_text())})
+    return sorted(
+        {
+            found
+            for source in sources
+            for found in re.findall(f'"{pattern}"', (ROOT / 'src/api' / source).read_text())
+        }
+    )
 
 
 METHODS = [method for method in grpc_methods() if not re.match(PUBLIC, method)]
-ROUTES = [route for route in literals('/v3/([^"]+)', *ROOT.glob('src/api/etcd/*.cc')) if not re.match(PUBLIC, route)]
+ROUTES = [
+    route
+    for route in literals('/v3/([^"]+)', *ROOT.glob('src/api/etcd/*.cc'))
+    if not re.match(PUBLIC, route)
+]
 HTTP_PATHS = literals('(/[a-z][a-z/-]+)', 'http/front.cc', 'http/health.cc')
 
 
 def call_grpc(member, methods):
     """Calls the methods at once. Returns each method's first response message, or else its error text."""
     streams, outcomes = {2 * i + 1: method for i, method in enumerate(methods)}, {}
-    with (contextlib.suppress(ConnectionError), socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection,
-          connection.makefile('rb') as file, contextlib.closing(http2.HeaderDecoder()) as decoder):
-        connection.sendall(http2.HANDSHAKE + http2.frame(http2.WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, 'big')) + b''.join(
-            http2.grpc_call(stream, method, GRPC_REQUESTS.get(method.split('/')[-1], b''), **{'client-api-version': '3.7'})
-            for stream, method in streams.items()))
+    with (
+        contextlib.suppress(ConnectionError),
+        socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection,
+        connection.makefile('rb') as file,
+        contextlib.closing(http2.HeaderDecoder()) as decoder,
+    ):
+        connection.sendall(
+            http2.HANDSHAKE
+            + http2.frame(http2.WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, 'big'))
+            + b''.join(
+                http2.grpc_call(
+                    stream,
+                    method,
+                    GRPC_REQUESTS.get(method.split('/')[-1], b''),
+                    **{'client-api-version': '3.7'},
+                )
+                for stream, method in streams.items()
+            )
+        )
         while len(outcomes) < len(streams) and file.peek(1):
             kind, flags, stream, payload = http2.read_frame(file)
             fields = decoder.decode(payload) if kind == http2.HEADERS else {}
             if kind == http2.DATA:
                 # A refused watch gets a message with the reason. Any other message means that the call was served.
-                outcomes.setdefault(stream, repr(payload) if streams[stream].endswith('/Watch') else 'served')
+                outcomes.setdefault(
+                    stream, repr(payload) if streams[stream].endswith('/Watch') else 'served'
+                )
             elif 'grpc-status' in fields or kind == http2.RST_STREAM:
-                outcomes.setdefault(stream, fields.get('grpc-message', 'served') if fields else CLOSED)
+                outcomes.setdefault(
+                    stream, fields.get('grpc-message', 'served') if fields else CLOSED
+                )
     return {method: outcomes.get(stream, CLOSED) for stream, method in streams.items()}
 
 
@@ -69,8 +106,14 @@ def call_http(member, path):
     try:
         if path.startswith('/'):
             return member.get(path)[1]
-        with member.begin_call(path, JSON_REQUESTS.get(path.split('/')[-1], {})).getresponse() as response:
-            return 'served' if response.status == 200 and path != 'watch' else response.readline().decode()
+        with member.begin_call(
+            path, JSON_REQUESTS.get(path.split('/')[-1], {})
+        ).getresponse() as response:
+            return (
+                'served'
+                if response.status == 200 and path != 'watch'
+                else response.readline().decode()
+            )
     except (ConnectionError, http.client.IncompleteRead):
         return CLOSED
 
@@ -96,12 +139,23 @@ class AnonymousTest(FastTestCase):
         self.assertTrue(member.wait_for_log(STUCK), member.log())
 
     def assert_all_refused(self, member, reasons):
-        self.assertLessEqual({'/mainstay.Admin/KillClient', '/v3lockpb.Lock/Lock', 'kv/put', '/metrics'}, {*METHODS, *ROUTES, *HTTP_PATHS})
+        self.assertLessEqual(
+            {'/mainstay.Admin/KillClient', '/v3lockpb.Lock/Lock', 'kv/put', '/metrics'},
+            {*METHODS, *ROUTES, *HTTP_PATHS},
+        )
         member.headers = {}
         with concurrent.futures.ThreadPoolExecutor(len(ROUTES + HTTP_PATHS)) as pool:
             responses = {path: pool.submit(call_http, member, path) for path in ROUTES + HTTP_PATHS}
-            outcomes = call_grpc(member, METHODS) | {route: responses[route].result() for route in ROUTES}
-        self.assertFalse({name: outcome[:200] for name, outcome in outcomes.items() if not re.search(reasons, outcome)})
+            outcomes = call_grpc(member, METHODS) | {
+                route: responses[route].result() for route in ROUTES
+            }
+        self.assertFalse(
+            {
+                name: outcome[:200]
+                for name, outcome in outcomes.items()
+                if not re.search(reasons, outcome)
+            }
+        )
         self.assertFalse([path for path in HTTP_PATHS if SECRET in responses[path].result()])
 
     def test_a_serving_member_refuses_every_method(self):
@@ -142,7 +196,11 @@ class AnonymousTest(FastTestCase):
         second.kill()
         shutil.rmtree(first.dir)
         self.launch_without_quorum(first)
-        served = {method.split('/')[-1] for method, outcome in call_grpc(first, METHODS).items() if not re.search(UNAVAILABLE, outcome)}
+        served = {
+            method.split('/')[-1]
+            for method, outcome in call_grpc(first, METHODS).items()
+            if not re.search(UNAVAILABLE, outcome)
+        }
         self.assertEqual(served, {'Status', 'MemberList', 'ClusterStatus'})
 
     def start_repair(self, members):
@@ -161,16 +219,24 @@ class AnonymousTest(FastTestCase):
         healthy.kill()
         self.assert_all_refused(damaged, UNAVAILABLE)
 
-    def test_a_repairing_member_can_be_diagnosed_if_a_peer_says_that_authentication_is_disabled(self):
+    def test_a_repairing_member_can_be_diagnosed_if_a_peer_says_that_authentication_is_disabled(
+        self,
+    ):
         _, damaged = self.start_repair(self.cluster(4).start())
-        wait_until(lambda: 'served' in call_grpc(damaged, ['/mainstay.Admin/Diagnostics']).values(), damaged.log)
+        wait_until(
+            lambda: 'served' in call_grpc(damaged, ['/mainstay.Admin/Diagnostics']).values(),
+            damaged.log,
+        )
 
     def test_a_stopping_member_refuses_every_method(self):
         leader, follower = self.secured(2)
         follower.pause()  # The leader now waits in vain for its successor, with its client port open.
         leader.process.terminate()
         leader.expect_log('leadership transfer')
-        self.assert_all_refused(leader, f'{DENIED}|{CLOSED}|no leader|no connection available|leader changed|timed out|server stopped')
+        self.assert_all_refused(
+            leader,
+            f'{DENIED}|{CLOSED}|no leader|no connection available|leader changed|timed out|server stopped',
+        )
 
 
 if __name__ == '__main__':

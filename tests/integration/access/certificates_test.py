@@ -1,4 +1,5 @@
 """Tests that a cluster keeps serving when all members get the same new CA file or CRL at once."""
+
 import contextlib
 import http.client
 import ssl
@@ -45,8 +46,9 @@ class CertificatesTest(FastTestCase):
         self.publish_crl()
 
     def openssl(self, command):
-        subprocess.run(['openssl', *command.split()], cwd=self.work, check=True,
-                       capture_output=True)
+        subprocess.run(
+            ['openssl', *command.split()], cwd=self.work, check=True, capture_output=True
+        )
 
     def create_key(self, name):
         self.openssl(f'genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out {name}.key')
@@ -55,16 +57,20 @@ class CertificatesTest(FastTestCase):
         """Writes `name`.crt with a random serial number. All CAs have the same subject."""
         if not key:
             self.create_key(name)
-        self.openssl(f'req -x509 -config config -key {key or name}.key -subj /CN=ca '
-                     f'-out {name}.crt -addext basicConstraints=critical,CA:TRUE '
-                     f'-addext subjectKeyIdentifier={key_id} -addext authorityKeyIdentifier=none')
+        self.openssl(
+            f'req -x509 -config config -key {key or name}.key -subj /CN=ca '
+            f'-out {name}.crt -addext basicConstraints=critical,CA:TRUE '
+            f'-addext subjectKeyIdentifier={key_id} -addext authorityKeyIdentifier=none'
+        )
 
     def issue(self, name, ca, extensions='leaf'):
         """Replaces `name`.pem with a new key, and a certificate that names the CA's identifiers."""
         self.create_key(name)
         self.openssl(f'req -new -config config -key {name}.key -subj /CN={name} -out request')
-        self.openssl(f'x509 -req -in request -CA {ca}.crt -CAkey {ca}.key -extfile config '
-                     f'-extensions {extensions} -out {name}.crt')
+        self.openssl(
+            f'x509 -req -in request -CA {ca}.crt -CAkey {ca}.key -extfile config '
+            f'-extensions {extensions} -out {name}.crt'
+        )
         self.install(f'{name}.pem', f'{name}.crt', f'{name}.key')
 
     def install(self, target, *sources):
@@ -81,9 +87,12 @@ class CertificatesTest(FastTestCase):
 
     def tls_flags(self, prefix):
         own = self.work / 'member.pem'
-        return [f'--{prefix}cert-file={own}', f'--{prefix}key-file={own}',
-                f'--{prefix}trusted-ca-file={self.work}/ca',
-                f'--{prefix or "client-"}crl-file={self.work}/crl']
+        return [
+            f'--{prefix}cert-file={own}',
+            f'--{prefix}key-file={own}',
+            f'--{prefix}trusted-ca-file={self.work}/ca',
+            f'--{prefix or "client-"}crl-file={self.work}/crl',
+        ]
 
     def serve_metrics_with_tls(self, member):
         """Adds a port that uses the client port's TLS files. Returns its number."""
@@ -178,8 +187,9 @@ class CertificatesTest(FastTestCase):
         """Revokes the certificate, and waits until every member has closed a connection with it."""
         connections = []
         for port in ports or self.metrics_ports:
-            connection = http.client.HTTPSConnection('127.0.0.1', port, timeout=TIMEOUT_S,
-                                                     context=self.context(name))
+            connection = http.client.HTTPSConnection(
+                '127.0.0.1', port, timeout=TIMEOUT_S, context=self.context(name)
+            )
             self.addCleanup(connection.close)
             connection.request('GET', '/livez')
             connection.getresponse().read()
@@ -239,11 +249,16 @@ class CertificatesTest(FastTestCase):
         self.close_a_client_by_revocation('stranger', ports=map(peer_port, self.members))
 
     def await_all_streams(self):
-        wait_until(lambda: all(member.metric('etcd_network_active_peers') == 2 for member in self.members))
+        wait_until(
+            lambda: all(member.metric('etcd_network_active_peers') == 2 for member in self.members)
+        )
 
     def closed_peer_connections(self):
-        return sum(member.metric(f'mainstay_tls_connections_closed_total{{role="{role}"}}')
-                   for member in self.members for role in ('peer', 'peer-dial'))
+        return sum(
+            member.metric(f'mainstay_tls_connections_closed_total{{role="{role}"}}')
+            for member in self.members
+            for role in ('peer', 'peer-dial')
+        )
 
 
 if __name__ == '__main__':

@@ -1,4 +1,5 @@
 """Tests that the programs do not write through planted links, and that a revocation locks out a renewed key."""
+
 import gzip
 import shutil
 import subprocess
@@ -8,7 +9,7 @@ from tests.harness import FastTestCase, check_output, http_get, main, tls_contex
 
 class FilesTest(FastTestCase):
     def setUp(self):
-        self.server, = self.cluster(1).members
+        (self.server,) = self.cluster(1).members
         self.work = self.server.cluster.work
         self.victim = self.work / 'victim'
         self.victim.write_text('precious')
@@ -50,7 +51,11 @@ class FilesTest(FastTestCase):
         rotated.write_text('old lines')
         compressed = rotated.with_suffix('.log.gz')
         compressed.symlink_to(self.victim)
-        self.server.launch(f'--log-outputs={self.work}/out.log', '--enable-log-rotation', '--log-rotation-config-json={"compress":true}')
+        self.server.launch(
+            f'--log-outputs={self.work}/out.log',
+            '--enable-log-rotation',
+            '--log-rotation-config-json={"compress":true}',
+        )
         wait_until(lambda: not rotated.exists(), self.server.log)
         self.assert_victim_is_intact()
         self.assertEqual(gzip.decompress(compressed.read_bytes()), b'old lines')
@@ -62,17 +67,31 @@ class FilesTest(FastTestCase):
 
     def assert_revoking_locks_out_the_thief(self, certificate):
         (self.work / 'index').touch()
-        (self.work / 'ca.cnf').write_text('[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca/ca.crt\n'
-                                          'private_key=ca/ca.key\ndefault_md=sha256\ndefault_crl_days=9\n')
+        (self.work / 'ca.cnf').write_text(
+            '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca/ca.crt\n'
+            'private_key=ca/ca.key\ndefault_md=sha256\ndefault_crl_days=9\n'
+        )
         for step in ('-revoke', certificate), ('-gencrl', '-out', 'certs/crl.pem'):
-            subprocess.run(['openssl', 'ca', '-config', 'ca.cnf', *step], cwd=self.work, check=True, capture_output=True)
+            subprocess.run(
+                ['openssl', 'ca', '-config', 'ca.cnf', *step],
+                cwd=self.work,
+                check=True,
+                capture_output=True,
+            )
         certs = self.work / 'certs'
 
         def context(name):
-            return tls_context(certs / name / 'ca.crt', certs / name / 'client.crt', certs / name / 'client.key')
+            return tls_context(
+                certs / name / 'ca.crt', certs / name / 'client.crt', certs / name / 'client.key'
+            )
+
         self.server.tls, thief = context('admin'), context('thief')
-        self.server.start(f'--cert-file={certs}/m1/server.crt', f'--key-file={certs}/m1/server.key',
-                          f'--trusted-ca-file={certs}/m1/ca.crt', f'--client-crl-file={certs}/crl.pem')
+        self.server.start(
+            f'--cert-file={certs}/m1/server.crt',
+            f'--key-file={certs}/m1/server.key',
+            f'--trusted-ca-file={certs}/m1/ca.crt',
+            f'--client-crl-file={certs}/crl.pem',
+        )
         self.server.put({'key': 'value'})
         self.assertRaises(OSError, http_get, self.server.port, '/version', thief)
 
@@ -84,7 +103,7 @@ class FilesTest(FastTestCase):
     def test_a_replaced_certificate_can_still_be_revoked(self):
         self.steal_key()
         output = self.cert('client', 'app', '--force')
-        kept, = self.work.glob('certs/app/client.replaced-*.pem')
+        (kept,) = self.work.glob('certs/app/client.replaced-*.pem')
         self.assertIn(kept.name, output)
         self.assert_revoking_locks_out_the_thief(kept)
 

@@ -1,4 +1,5 @@
 """Tests locks, comparisons, leases and logins while members are paused, cut off, handing over or overloaded."""
+
 import json
 import re
 import socket
@@ -10,7 +11,9 @@ NAME = {'name': encode('q')}
 
 
 def wait_for_watchers(member, count):
-    wait_until(lambda: f'\netcd_debugging_mvcc_watcher_total {count}\n' in member.metrics(), member.log)
+    wait_until(
+        lambda: f'\netcd_debugging_mvcc_watcher_total {count}\n' in member.metrics(), member.log
+    )
 
 
 class LockTest(FastTestCase):
@@ -29,7 +32,9 @@ class LockTest(FastTestCase):
                 wait_for_watchers(member, 4)
                 index = member.call('maintenance/status', {})['raftAppliedIndex']
                 abandoned.close()
-                wait_until(lambda: member.call('maintenance/status', {})['raftAppliedIndex'] != index)
+                wait_until(
+                    lambda: member.call('maintenance/status', {})['raftAppliedIndex'] != index
+                )
                 member.call('lock/unlock', {'key': encode('q/1')})
                 self.assertIn(encode('q/2'), retry.getresponse().read().decode())
                 self.assertEqual(member.contents(), {'q/2': ''})
@@ -44,7 +49,11 @@ class LockTest(FastTestCase):
         leader.call('lock/unlock', {'key': encode('q/1')})
         leader.call('lock/lock', {**NAME, 'lease': 2})
         frozen.resume()
-        wait_until(lambda: re.search(r'grpc_server_handled_total.*grpc_method="Lock".* 1\n', frozen.metrics()))
+        wait_until(
+            lambda: re.search(
+                r'grpc_server_handled_total.*grpc_method="Lock".* 1\n', frozen.metrics()
+            )
+        )
         frozen.put({'later': ''})
         self.assertIn('q/2', leader.contents())
 
@@ -94,12 +103,23 @@ class LeaseTest(FastTestCase):
         leader.call('lease/keepalive', {'ID': 2})
         hand_over(leader, follower)
         # If the TTLs were restarted, both leases would have the same deadline.
-        wait_until(lambda: time_to_live(follower, 1) + 2 < time_to_live(follower, 2) <= 600, leader.log_tail, timeout=20, interval=0.2)
-        self.assertGreaterEqual(time_to_live(follower, 2) + 1, 600 - (time.monotonic() - renewed_at))
+        wait_until(
+            lambda: time_to_live(follower, 1) + 2 < time_to_live(follower, 2) <= 600,
+            leader.log_tail,
+            timeout=20,
+            interval=0.2,
+        )
+        self.assertGreaterEqual(
+            time_to_live(follower, 2) + 1, 600 - (time.monotonic() - renewed_at)
+        )
 
     def test_a_leadership_transfer_passes_on_the_deadlines(self):
-        self.assert_deadlines_survive(lambda leader, follower: leader.call(
-            'maintenance/transfer-leadership', {'targetID': follower.call('maintenance/status', {})['header']['member_id']}))
+        self.assert_deadlines_survive(
+            lambda leader, follower: leader.call(
+                'maintenance/transfer-leadership',
+                {'targetID': follower.call('maintenance/status', {})['header']['member_id']},
+            )
+        )
 
     def test_a_leader_that_shuts_down_passes_on_the_deadlines(self):
         self.assert_deadlines_survive(lambda leader, _: leader.stop())
@@ -110,13 +130,28 @@ class RangeEndTest(FastTestCase):
         """Generated clients omit an empty field. Before 3.7.5, etcd could take one that is present for an unbounded range."""
         member = self.member()
         only_a = b'\x0a\x01a\x12\x00'
-        for method, request, deletes in (('Range', only_a, False), ('Txn', b'\x12\x07\x0a\x05' + only_a, False),
-                                         ('DeleteRange', only_a, True), ('Txn', b'\x12\x07\x1a\x05' + only_a, True)):
+        for method, request, deletes in (
+            ('Range', only_a, False),
+            ('Txn', b'\x12\x07\x0a\x05' + only_a, False),
+            ('DeleteRange', only_a, True),
+            ('Txn', b'\x12\x07\x1a\x05' + only_a, True),
+        ):
             member.put({'a': 'requested', 'b': 'unrelated'})
-            with socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection, connection.makefile('rb') as file:
-                connection.sendall(http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request))
-                response = next(body for kind, _, _, body in iter(lambda: http2.read_frame(file), None) if kind == http2.DATA)
-            self.assertEqual((b'requested' in response, b'unrelated' in response), (not deletes, False), request)
+            with (
+                socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection,
+                connection.makefile('rb') as file,
+            ):
+                connection.sendall(
+                    http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request)
+                )
+                response = next(
+                    body
+                    for kind, _, _, body in iter(lambda: http2.read_frame(file), None)
+                    if kind == http2.DATA
+                )
+            self.assertEqual(
+                (b'requested' in response, b'unrelated' in response), (not deletes, False), request
+            )
             self.assertEqual(list(member.contents()), ['b'] if deletes else ['a', 'b'], request)
 
 
@@ -125,9 +160,19 @@ class LoginTest(FastTestCase):
         member = self.member('--bcrypt-cost=9')
         member.enable_auth()
         streams, order = range(1, 41, 2), []
-        with socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection, connection.makefile('rb') as file:
-            connection.sendall(http2.HANDSHAKE + b''.join(
-                http2.grpc_call(stream, '/etcdserverpb.Auth/Authenticate', b'\x0a\x04root\x12\x06secret') for stream in streams))
+        with (
+            socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection,
+            connection.makefile('rb') as file,
+        ):
+            connection.sendall(
+                http2.HANDSHAKE
+                + b''.join(
+                    http2.grpc_call(
+                        stream, '/etcdserverpb.Auth/Authenticate', b'\x0a\x04root\x12\x06secret'
+                    )
+                    for stream in streams
+                )
+            )
             while len(order) < len(streams):
                 kind, _, stream, _ = http2.read_frame(file)
                 order += [stream] * (kind == http2.DATA)

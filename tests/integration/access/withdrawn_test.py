@@ -1,4 +1,5 @@
 """Tests that rights end when they are withdrawn, also for calls that are already running."""
+
 import json
 import socket
 
@@ -30,7 +31,12 @@ class WithdrawnTest(FastTestCase):
 
     def begin(self, path, *requests):
         connection = self.server.connect()
-        connection.request('POST', '/v3/' + path, ''.join(map(json.dumps, requests)), {'Authorization': self.token} if self.token else {})
+        connection.request(
+            'POST',
+            '/v3/' + path,
+            ''.join(map(json.dumps, requests)),
+            {'Authorization': self.token} if self.token else {},
+        )
         return connection
 
     def call(self, path, request):
@@ -51,8 +57,10 @@ class WithdrawnTest(FastTestCase):
         stream = self.watch(KEY)
         self.grant('READ', PREFIX)
         self.assertIn('permission denied', self.call('kv/put', KEY))
-        self.assertEqual(self.server.call('auth/role/get', {'role': 'r'})['perm'],
-                         [{'key': encode('app')}, PREFIX, {'key': encode('other')}])
+        self.assertEqual(
+            self.server.call('auth/role/get', {'role': 'r'})['perm'],
+            [{'key': encode('app')}, PREFIX, {'key': encode('other')}],
+        )
         self.assert_next(stream, encode('new'))
 
     def test_a_revoked_permission_cancels_only_the_watchers_that_need_it(self):
@@ -107,7 +115,13 @@ class WithdrawnTest(FastTestCase):
     def test_a_jwt_survives_an_unrelated_change_and_a_restart(self):
         self.start_with_jwt()
         self.server.call('auth/role/add', {'name': 'unrelated'})
-        self.server.restart(*(flag for flag in map(str, self.server.process.args) if flag.startswith('--auth-token')))
+        self.server.restart(
+            *(
+                flag
+                for flag in map(str, self.server.process.args)
+                if flag.startswith('--auth-token')
+            )
+        )
         self.assertIn('"TTL"', self.call('lease/grant', {'TTL': 60}))
 
     def test_an_observer_ends_with_its_permission(self):
@@ -134,19 +148,33 @@ class WithdrawnTest(FastTestCase):
     def test_a_download_ends_with_its_permission(self):
         self.start()
         self.server.put({f'big{i}': 'x' * 100_000 for i in range(30)})
-        for method, request in ('Maintenance/Snapshot', b''), ('KV/RangeStream', b'\x0a\x01b\x12\x01c'):
-            with (self.subTest(method), socket.create_connection(('127.0.0.1', self.server.port), TIMEOUT_S) as connection,
-                  connection.makefile('rb') as file):
+        for method, request in (
+            ('Maintenance/Snapshot', b''),
+            ('KV/RangeStream', b'\x0a\x01b\x12\x01c'),
+        ):
+            with (
+                self.subTest(method),
+                socket.create_connection(('127.0.0.1', self.server.port), TIMEOUT_S) as connection,
+                connection.makefile('rb') as file,
+            ):
                 self.server.call('auth/user/grant', {'user': 'u', 'role': 'root'})
                 decoder, fields = self.server.cluster.close_later(http2.HeaderDecoder()), {}
-                connection.sendall(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.' + method, request, token=self.token))
+                connection.sendall(
+                    http2.HANDSHAKE
+                    + http2.grpc_call(1, '/etcdserverpb.' + method, request, token=self.token)
+                )
                 while 'grpc-status' not in fields:
                     kind, _, _, payload = http2.read_frame(file)
                     fields = decoder.decode(payload) if kind == http2.HEADERS else {}
                     if ':status' in fields:  # The download has begun, and flow control holds it up.
                         self.assertNotIn('grpc-status', fields)
                         self.server.call('auth/user/revoke', {'name': 'u', 'role': 'root'})
-                        connection.sendall(b''.join(http2.frame(http2.WINDOW_UPDATE, 0, i, (1 << 30).to_bytes(4, 'big')) for i in (0, 1)))
+                        connection.sendall(
+                            b''.join(
+                                http2.frame(http2.WINDOW_UPDATE, 0, i, (1 << 30).to_bytes(4, 'big'))
+                                for i in (0, 1)
+                            )
+                        )
                 self.assertEqual(fields.get('grpc-message'), 'etcdserver: permission denied')
 
 

@@ -1,4 +1,5 @@
 """Imitations of what surrounds a bucket in a cloud account: credential services, access control and an HTTP proxy."""
+
 import base64
 import contextlib
 import http.server
@@ -10,9 +11,22 @@ import threading
 import urllib.parse
 
 from tests.harness.servers import Background
-from tests.integration.backup.s3_servers import BUCKET, KEY_ID, SECRET, Handler, authorization, error, exchange, xml
+from tests.integration.backup.s3_servers import (
+    BUCKET,
+    KEY_ID,
+    SECRET,
+    Handler,
+    authorization,
+    error,
+    exchange,
+    xml,
+)
 
-WEB_TOKEN, CONTAINER_TOKEN, METADATA_TOKEN = 'hush-web/token+', 'hush-container-token', 'hush-metadata-token'
+WEB_TOKEN, CONTAINER_TOKEN, METADATA_TOKEN = (
+    'hush-web/token+',
+    'hush-container-token',
+    'hush-metadata-token',
+)
 
 
 class Server(Background, http.server.ThreadingHTTPServer):
@@ -49,13 +63,22 @@ class Account(Server):
     def refusal(self, request, service):
         """Returns the error response for a request that is not properly signed, or None."""
         given = request.headers['authorization']
-        key_id, region, names = re.search(r'Credential=([^/]*)/\d+/([^/]*)/.*SignedHeaders=([^,]*)', given).groups()
+        key_id, region, names = re.search(
+            r'Credential=([^/]*)/\d+/([^/]*)/.*SignedHeaders=([^,]*)', given
+        ).groups()
         secret, token = self.keys[key_id]
         signed = {name: request.headers[name] for name in names.split(';')}
         if region != self.region:
             message = f"the region '{region}' is wrong; expecting '{self.region}'"
-            return 400, xml('Error', xml('Code', 'AuthorizationHeaderMalformed'), xml('Message', message), xml('Region', self.region))
-        if given != authorization(request.command, request.path, signed, key_id, secret, f'{region}/{service}'):
+            return 400, xml(
+                'Error',
+                xml('Code', 'AuthorizationHeaderMalformed'),
+                xml('Message', message),
+                xml('Region', self.region),
+            )
+        if given != authorization(
+            request.command, request.path, signed, key_id, secret, f'{region}/{service}'
+        ):
             return error(403, 'SignatureDoesNotMatch')
         if signed.get('x-amz-security-token') != token or key_id in self.expired:
             return error(400, 'ExpiredToken', f'The token {token} has expired.')
@@ -64,12 +87,19 @@ class Account(Server):
     def guard(self, request):
         """A hook for FaultyLink that checks a request, and forwards it with the S3 server's own key."""
         body = request.read_body()
-        headers = {name: request.headers[name] for name in ('host', 'x-amz-date', 'x-amz-content-sha256', 'range')
-                   if name in request.headers}
-        path = f'/{BUCKET}{request.path}' if headers['host'].startswith(f'{BUCKET}.') else request.path
+        headers = {
+            name: request.headers[name]
+            for name in ('host', 'x-amz-date', 'x-amz-content-sha256', 'range')
+            if name in request.headers
+        }
+        path = (
+            f'/{BUCKET}{request.path}' if headers['host'].startswith(f'{BUCKET}.') else request.path
+        )
         headers['host'] = 's3'
         headers['authorization'] = authorization(request.command, path, headers)
-        return self.refusal(request, 's3') or exchange(request.server.behind.port, request.command, path, body, headers)
+        return self.refusal(request, 's3') or exchange(
+            request.server.behind.port, request.command, path, body, headers
+        )
 
 
 class CredentialServices(Handler):
@@ -80,7 +110,11 @@ class CredentialServices(Handler):
         if self.command == 'POST':
             return self.sts(form)
         if self.path == '/container':
-            return self.document('container') if self.headers['authorization'] == CONTAINER_TOKEN else (401, '')
+            return (
+                self.document('container')
+                if self.headers['authorization'] == CONTAINER_TOKEN
+                else (401, '')
+            )
         if (self.command, self.path) == ('PUT', '/latest/api/token'):
             return 200, METADATA_TOKEN
         if self.headers['x-aws-ec2-metadata-token'] != METADATA_TOKEN:
@@ -91,13 +125,28 @@ class CredentialServices(Handler):
         return 200, values[self.path.removeprefix('/latest/meta-data/')]
 
     def document(self, service):
-        return 200, json.dumps(dict(zip(('AccessKeyId', 'SecretAccessKey', 'Token', 'Expiration'), self.server.issue(service))))
+        return 200, json.dumps(
+            dict(
+                zip(
+                    ('AccessKeyId', 'SecretAccessKey', 'Token', 'Expiration'),
+                    self.server.issue(service),
+                )
+            )
+        )
 
     def sts(self, form):
         action = form['Action']
-        if self.server.refusal(self, 'sts') if action == 'AssumeRole' else form['WebIdentityToken'] != WEB_TOKEN:
+        if (
+            self.server.refusal(self, 'sts')
+            if action == 'AssumeRole'
+            else form['WebIdentityToken'] != WEB_TOKEN
+        ):
             return 403, xml('ErrorResponse', error(403, 'AccessDenied')[1])
-        fields = map(xml, ('AccessKeyId', 'SecretAccessKey', 'SessionToken', 'Expiration'), self.server.issue(action))
+        fields = map(
+            xml,
+            ('AccessKeyId', 'SecretAccessKey', 'SessionToken', 'Expiration'),
+            self.server.issue(action),
+        )
         return 200, xml(f'{action}Response', xml(f'{action}Result', xml('Credentials', *fields)))
 
 
@@ -118,12 +167,22 @@ class ProxyHandler(Handler):
     def admit(self, host):
         """Returns the local port for `host`, or None if the request is refused."""
         self.server.seen.add((self.command, host))
-        return self.server.ports.get(host) if self.headers['proxy-authorization'] == self.server.authorization else None
+        return (
+            self.server.ports.get(host)
+            if self.headers['proxy-authorization'] == self.server.authorization
+            else None
+        )
 
     def response(self):
         url, body = urllib.parse.urlsplit(self.path), self.read_body()
         port = self.admit(url.hostname)
-        return exchange(port, self.command, self.path.split(url.netloc, 1)[1], body, dict(self.headers)) if port else (407, '')
+        return (
+            exchange(
+                port, self.command, self.path.split(url.netloc, 1)[1], body, dict(self.headers)
+            )
+            if port
+            else (407, '')
+        )
 
     def do_CONNECT(self):
         port, self.close_connection = self.admit(self.path.removesuffix(':443')), True

@@ -2,22 +2,33 @@
 
 Tests backups under the conditions of a cloud account: roles instead of keys, proxies, regions and bucket policies.
 """
+
 import contextlib
 import os
 import socket
 import unittest.mock
 
-from tests.integration.backup.cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy
 from tests.harness import main, self_signed_certificate, wait_until
 from tests.harness.backups import BackupCluster, metric
-from tests.integration.backup.s3_servers import BUCKET, KEYS, FaultyLink, S3TestCase, error, fill_before_backups, refuse
+from tests.integration.backup.cloud_servers import CONTAINER_TOKEN, WEB_TOKEN, Account, Proxy
+from tests.integration.backup.s3_servers import (
+    BUCKET,
+    KEYS,
+    FaultyLink,
+    S3TestCase,
+    error,
+    fill_before_backups,
+    refuse,
+)
 
 SSE = 'x-amz-server-side-encryption'
 
 
 class CloudTest(S3TestCase):
     def setUp(self):
-        self.enterContext(unittest.mock.patch.dict(os.environ))  # Members and tools inherit what a test sets.
+        self.enterContext(
+            unittest.mock.patch.dict(os.environ)
+        )  # Members and tools inherit what a test sets.
         self.link, self.account = self.keep(FaultyLink(self.s3)), self.keep(Account())
         self.c = self.enterContext(BackupCluster(1))
         self.m = self.c.members[0]
@@ -32,12 +43,19 @@ class CloudTest(S3TestCase):
         return str(self.c.work / name)
 
     def use_web_identity(self):
-        os.environ.update(AWS_WEB_IDENTITY_TOKEN_FILE=self.file('token', WEB_TOKEN), AWS_ROLE_ARN='arn:aws:iam::1:role/backup',
-                          AWS_ENDPOINT_URL_STS=self.account.url)
+        os.environ.update(
+            AWS_WEB_IDENTITY_TOKEN_FILE=self.file('token', WEB_TOKEN),
+            AWS_ROLE_ARN='arn:aws:iam::1:role/backup',
+            AWS_ENDPOINT_URL_STS=self.account.url,
+        )
         self.link.fault = self.account.guard
 
     def assert_no_failures(self):
-        self.assertEqual([metric(self.m, f'failures_total{{step="{s}"}}') for s in ('backup', 'log', 'prune')], [0] * 3, self.m.log())
+        self.assertEqual(
+            [metric(self.m, f'failures_total{{step="{s}"}}') for s in ('backup', 'log', 'prune')],
+            [0] * 3,
+            self.m.log(),
+        )
 
     def assert_backups_work(self):
         """Starts the member, and checks that a backup and a later write can be restored."""
@@ -50,7 +68,10 @@ class CloudTest(S3TestCase):
     def test_a_web_identity_is_used_and_renewed_when_the_bucket_rejects_it(self):
         self.use_web_identity()
         self.assert_backups_work()
-        self.assertIn('the role arn:aws:iam::1:role/backup', self.m.wait_for_entry('this member writes the backups')['location'])
+        self.assertIn(
+            'the role arn:aws:iam::1:role/backup',
+            self.m.wait_for_entry('this member writes the backups')['location'],
+        )
         # The member has two clients, and the restore has one. None of them asks STS twice.
         self.assertEqual(self.account.issued, ['AssumeRoleWithWebIdentity'] * 3)
         self.account.expire_all()
@@ -59,14 +80,20 @@ class CloudTest(S3TestCase):
 
     def test_credentials_that_are_always_rejected_cause_an_error_without_the_token(self):
         self.use_web_identity()
-        self.link.fault = lambda request: (self.account.expire_all(), self.account.guard(request))[1]
-        self.assertIn('HTTP 400 ExpiredToken (The token (hidden) has expired.)', self.c.restore_error())
+        self.link.fault = lambda request: (self.account.expire_all(), self.account.guard(request))[
+            1
+        ]
+        self.assertIn(
+            'HTTP 400 ExpiredToken (The token (hidden) has expired.)', self.c.restore_error()
+        )
         self.assertEqual(len(self.account.issued), 2)
 
     def test_a_member_serves_while_the_credential_service_hangs_or_fails(self):
         self.use_web_identity()
         with socket.create_server(('127.0.0.1', 0)) as silent:
-            self.m.environment = {'AWS_ENDPOINT_URL_STS': f'http://127.0.0.1:{silent.getsockname()[1]}'}
+            self.m.environment = {
+                'AWS_ENDPOINT_URL_STS': f'http://127.0.0.1:{silent.getsockname()[1]}'
+            }
             self.m.start()
             with silent.accept()[0]:
                 self.m.put({'a': '1'})
@@ -80,9 +107,12 @@ class CloudTest(S3TestCase):
 
     def test_a_profile_assumes_a_role_with_the_containers_credentials(self):
         config = f'[profile backup]\nrole_arn=r\ncredential_source=EcsContainer\nregion=eu-west-1\nendpoint_url={self.account.url}\n'
-        os.environ.update(AWS_CONTAINER_CREDENTIALS_FULL_URI=f'{self.account.url}/container', AWS_PROFILE='backup',
-                          AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=self.file('token', CONTAINER_TOKEN),
-                          AWS_CONFIG_FILE=self.file('config', config))
+        os.environ.update(
+            AWS_CONTAINER_CREDENTIALS_FULL_URI=f'{self.account.url}/container',
+            AWS_PROFILE='backup',
+            AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=self.file('token', CONTAINER_TOKEN),
+            AWS_CONFIG_FILE=self.file('config', config),
+        )
         self.link.fault, self.account.region = self.account.guard, 'eu-west-1'
         self.assert_backups_work()
         self.assertEqual(set(self.account.issued), {'container', 'AssumeRole'})
@@ -90,8 +120,12 @@ class CloudTest(S3TestCase):
     def test_the_instance_supplies_its_role_and_region_without_the_proxy(self):
         # Unlike a loopback address, 0.0.0.0 is not exempt from the proxy, and it also reaches this machine.
         proxy = self.keep(Proxy({}))
-        os.environ.update(AWS_EC2_METADATA_DISABLED='false', AWS_METADATA_SERVICE_TIMEOUT='60', HTTP_PROXY=proxy.url,
-                          AWS_EC2_METADATA_SERVICE_ENDPOINT=self.account.url.replace('127.0.0.1', '0.0.0.0'))
+        os.environ.update(
+            AWS_EC2_METADATA_DISABLED='false',
+            AWS_METADATA_SERVICE_TIMEOUT='60',
+            HTTP_PROXY=proxy.url,
+            AWS_EC2_METADATA_SERVICE_ENDPOINT=self.account.url.replace('127.0.0.1', '0.0.0.0'),
+        )
         self.link.fault, self.account.region = self.account.guard, 'ap-south-1'
         self.assert_backups_work()
         self.assertEqual((set(self.account.issued), proxy.seen), ({'instance'}, set()))
@@ -102,8 +136,13 @@ class CloudTest(S3TestCase):
         link = self.keep(FaultyLink(self.s3, cert))
         proxy = self.keep(Proxy({host: link.server_port, 'sts.test': self.account.server_port}))
         self.use_web_identity()
-        os.environ.update(HTTPS_PROXY=proxy.url, http_proxy=proxy.url, AWS_CA_BUNDLE=cert, AWS_REGION='cn-north-1',
-                          AWS_ENDPOINT_URL_STS='http://sts.test')
+        os.environ.update(
+            HTTPS_PROXY=proxy.url,
+            http_proxy=proxy.url,
+            AWS_CA_BUNDLE=cert,
+            AWS_REGION='cn-north-1',
+            AWS_ENDPOINT_URL_STS='http://sts.test',
+        )
         link.fault, self.account.region = self.account.guard, 'cn-north-1'
         self.c.configure(self.bare_url)
         self.assert_backups_work()
@@ -111,7 +150,9 @@ class CloudTest(S3TestCase):
 
     def test_the_variables_for_the_endpoint_the_ca_and_the_proxy_are_honored(self):
         proxy = self.keep(Proxy({}))
-        os.environ.update(KEYS, AWS_ENDPOINT_URL=f'http://0.0.0.0:{self.link.server_port}', HTTP_PROXY=proxy.url)
+        os.environ.update(
+            KEYS, AWS_ENDPOINT_URL=f'http://0.0.0.0:{self.link.server_port}', HTTP_PROXY=proxy.url
+        )
         self.c.configure(self.bare_url)
         with unittest.mock.patch.dict(os.environ, AWS_CA_BUNDLE='/absent'):
             self.assertRegex(self.c.restore_error(), 'AWS_CA_BUNDLE.*/absent')
@@ -121,7 +162,10 @@ class CloudTest(S3TestCase):
 
     def test_a_provider_that_serves_only_virtual_hosts(self):
         os.environ.update(KEYS)
-        self.link.fault = lambda r: not r.headers['host'].startswith(f'{BUCKET}.') and refuse(r, 403, 'SecondLevelDomainForbidden')
+        self.link.fault = lambda r: (
+            not r.headers['host'].startswith(f'{BUCKET}.')
+            and refuse(r, 403, 'SecondLevelDomainForbidden')
+        )
         self.c.configure(self.link.url.replace('127.0.0.1', 'localhost'))
         self.assertIn('add addressing=virtual to the backup URL', self.c.restore_error())
         self.c.configure(f'{self.c.url}&addressing=virtual')
@@ -132,14 +176,26 @@ class CloudTest(S3TestCase):
         encrypted = set()
 
         def policy(request):
-            creates = request.path.endswith('?uploads=') or request.command == 'PUT' and '?' not in request.path
+            creates = (
+                request.path.endswith('?uploads=')
+                or request.command == 'PUT'
+                and '?' not in request.path
+            )
             if creates and request.headers[SSE] == 'AES256':
                 return encrypted.add(request.command)
-            return refuse(request, 403, 'AccessDenied') if creates else SSE in request.headers and refuse(request, 400, 'InvalidArgument')
+            return (
+                refuse(request, 403, 'AccessDenied')
+                if creates
+                else SSE in request.headers and refuse(request, 400, 'InvalidArgument')
+            )
+
         self.link.fault = policy
         fill_before_backups(self.m, 6)
         self.m.start()
-        self.assertRegex(self.m.expect_log('add sse= to the backup URL'), 'PutObject s3://bucket/.*HTTP 403 AccessDenied.*s3:PutObject')
+        self.assertRegex(
+            self.m.expect_log('add sse= to the backup URL'),
+            'PutObject s3://bucket/.*HTTP 403 AccessDenied.*s3:PutObject',
+        )
         self.m.stop()
         self.c.configure(f'{self.link.url}&sse=AES256')
         self.assert_backups_work()
@@ -151,25 +207,43 @@ class CloudTest(S3TestCase):
 
         def policy(request):
             headers, key_field = request.headers, f'{SSE}-aws-kms-key-id'
-            allowed = (headers[SSE], headers[key_field]) == ('aws:kms', key) and key_field in headers['authorization']
-            return self.account.guard(request) if allowed or request.command != 'PUT' else refuse(request, 403, 'AccessDenied')
+            allowed = (headers[SSE], headers[key_field]) == (
+                'aws:kms',
+                key,
+            ) and key_field in headers['authorization']
+            return (
+                self.account.guard(request)
+                if allowed or request.command != 'PUT'
+                else refuse(request, 403, 'AccessDenied')
+            )
+
         self.link.fault = policy
         self.c.configure(f'{self.link.url}&sse=aws:kms&sse-kms-key-id={key}')
         self.assert_backups_work()
 
     def test_list_get_put_and_delete_are_enough(self):
         os.environ.update(KEYS)
-        self.link.fault = lambda r: r.command == 'GET' and 'uploads=' in r.path and error(403, 'AccessDenied')
+        self.link.fault = lambda r: (
+            r.command == 'GET' and 'uploads=' in r.path and error(403, 'AccessDenied')
+        )
         self.m.start('--backup-every=200ms', '--backup-keep=1s')
         wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
         self.assert_no_failures()
-        note, = self.m.log_entries("the bucket's policy does not allow removing unfinished uploads")
-        self.assertRegex(note['reason'] + note['advice'], 'ListMultipartUploads.*s3:ListBucketMultipartUploads.*lifecycle rule')
+        (note,) = self.m.log_entries(
+            "the bucket's policy does not allow removing unfinished uploads"
+        )
+        self.assertRegex(
+            note['reason'] + note['advice'],
+            'ListMultipartUploads.*s3:ListBucketMultipartUploads.*lifecycle rule',
+        )
 
     def test_the_error_for_a_wrong_region_names_the_right_one(self):
         os.environ.update(KEYS)
         self.link.fault, self.account.region = self.account.guard, 'eu-west-1'
-        self.assertRegex(self.c.restore_error(), "ListObjectsV2 s3://bucket/.*expecting 'eu-west-1'.*add region=eu-west-1 to the")
+        self.assertRegex(
+            self.c.restore_error(),
+            "ListObjectsV2 s3://bucket/.*expecting 'eu-west-1'.*add region=eu-west-1 to the",
+        )
         self.c.configure(f'{self.link.url}&region=eu-west-1')
         self.assert_backups_work()
 

@@ -2,6 +2,7 @@
 
 Tests `mainstayctl backup now`, `status`, `list` and `check` on directories and on buckets that refuse or delay requests.
 """
+
 import contextlib
 import json
 import os
@@ -15,15 +16,32 @@ from tests.harness.backups import BackupCluster, state
 from tests.integration.backup.s3_servers import KEY_ID, SECRET, FaultyLink, S3TestCase, refuse
 from tests.integration.backup.write_once import NO_REASON, WriteOnceLink
 
-TESTS = ['list', 'put', 'get', 'overwrite', 'delete', 'multipart', 'list uploads', 'abort uploads', 'key']
+TESTS = [
+    'list',
+    'put',
+    'get',
+    'overwrite',
+    'delete',
+    'multipart',
+    'list uploads',
+    'abort uploads',
+    'key',
+]
 
 
 def backup(member, *arguments, **environment):
     """Runs `mainstayctl backup`, which may fail. If `member` is None, the command gets no endpoint."""
     endpoint = ['--endpoints', member.address] if member else []
     inherited = {name: value for name, value in os.environ.items() if not name.startswith('ETCD')}
-    return run('mainstayctl', *endpoint, f'--command-timeout={TIMEOUT_S}s', f'--dial-timeout={TIMEOUT_S}s', 'backup', *arguments,
-               env=inherited | environment)
+    return run(
+        'mainstayctl',
+        *endpoint,
+        f'--command-timeout={TIMEOUT_S}s',
+        f'--dial-timeout={TIMEOUT_S}s',
+        'backup',
+        *arguments,
+        env=inherited | environment,
+    )
 
 
 def report(member, *arguments, **environment):
@@ -39,23 +57,35 @@ def unwrapped(text):
 
 def remarks(result):
     """Returns the verdicts other than "ok" in one result of `backup check`, by the name of the test."""
-    return {one['check']: one['verdict'] for one in result['report']['findings'] if one['verdict'] != 'ok'}
+    return {
+        one['check']: one['verdict']
+        for one in result['report']['findings']
+        if one['verdict'] != 'ok'
+    }
 
 
 class CommandsTest(TestCase):
     def wait_until_healthy(self, member):
         """Waits until `backup status` says ok and names a follower, if there is one. Returns the lease holder."""
+
         def holder():
             code, status = report(member, 'status')
-            found = code == 0 and status['verdict'] == 'ok' and next(m for m in self.c.members if m.name == status['lease_holder'])
+            found = (
+                code == 0
+                and status['verdict'] == 'ok'
+                and next(m for m in self.c.members if m.name == status['lease_holder'])
+            )
             return found and (len(self.c.members) == 1 or not found.is_leader()) and found
+
         return wait_until(holder, lambda: backup(member, 'status').stdout, interval=0.1)
 
 
 class DirectoryTest(CommandsTest):
     def start(self, size, *flags):
         self.c = self.enterContext(BackupCluster(size))
-        self.c.configure(self.c.url, '--bcrypt-cost=4', *flags, access=('--backup-key-file', self.c.key_file))
+        self.c.configure(
+            self.c.url, '--bcrypt-cost=4', *flags, access=('--backup-key-file', self.c.key_file)
+        )
         return self.c.start()
 
     def test_any_endpoint_makes_a_backup_with_all_writes(self):
@@ -69,20 +99,35 @@ class DirectoryTest(CommandsTest):
         holder = self.wait_until_healthy(member)
 
         text = backup(member, 'status').stdout
-        self.assertRegex(text, rf'Backups: +ok\nTarget: +{self.c.url} \(encrypted\)\nLease holder: {holder.name}\n')
-        self.assertRegex(text, rf'Next backup: +in (59|60)m.*\nArchived WAL: complete as of .* at revision {expected[0]}\n')
+        self.assertRegex(
+            text,
+            rf'Backups: +ok\nTarget: +{self.c.url} \(encrypted\)\nLease holder: {holder.name}\n',
+        )
+        self.assertRegex(
+            text,
+            rf'Next backup: +in (59|60)m.*\nArchived WAL: complete as of .* at revision {expected[0]}\n',
+        )
         self.assertRegex(text, rf'\nany moment .* \d+ to {expected[0]}\n')
-        self.assertRegex(backup(member, 'list').stdout, rf'Read by: member m(.|\n)*\n{made["name"]} .* requested\n')
+        self.assertRegex(
+            backup(member, 'list').stdout,
+            rf'Read by: member m(.|\n)*\n{made["name"]} .* requested\n',
+        )
         code, check = report(member, 'check')
-        self.assertEqual((code, check['verdict'], [one['member'] for one in check['results']]), (0, 'ok', ['m1', 'm2', 'm3']))
+        self.assertEqual(
+            (code, check['verdict'], [one['member'] for one in check['results']]),
+            (0, 'ok', ['m1', 'm2', 'm3']),
+        )
         self.assertEqual([one['check'] for one in check['results'][0]['report']['findings']], TESTS)
         self.assertEqual(len(list(self.c.target.iterdir())), 1)
 
         member.enable_auth()
-        self.assertRegex(backup(member, 'now', '--user=root:secret').stdout, rf'Backup: +0.*\nRevision: {expected[0]}\nSize: ')
+        self.assertRegex(
+            backup(member, 'now', '--user=root:secret').stdout,
+            rf'Backup: +0.*\nRevision: {expected[0]}\nSize: ',
+        )
 
     def test_retention_keeps_a_requested_backup_while_scheduled_ones_expire(self):
-        member, = self.start(1, '--backup-every=200ms', '--backup-keep=1s', '--backup-keep-log=0')
+        (member,) = self.start(1, '--backup-every=200ms', '--backup-keep=1s', '--backup-keep-log=0')
         name = report(member, 'now')[1]['name']
         later = wait_until(lambda: [one for one in self.c.backups() if one > name], interval=0.1)[0]
         wait_until(lambda: later not in self.c.backups(), self.c.logs, interval=0.1)
@@ -90,42 +135,78 @@ class DirectoryTest(CommandsTest):
         self.assertIn('Archived WAL: off', backup(member, 'status').stdout)
 
     def test_status_shows_a_gap_and_fails_until_a_backup_follows_it(self):
-        member, = self.start(1)
+        (member,) = self.start(1)
         self.wait_until_healthy(member)
         revisions = []
         for key in 'abc':
             revisions.append(self.c.save(member, {key: '1'})[0])
         next(self.c.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
-        code, status = wait_until(lambda: (seen := report(member, 'status'))[0] and seen, interval=0.2)
+        code, status = wait_until(
+            lambda: (seen := report(member, 'status'))[0] and seen, interval=0.2
+        )
         self.assertEqual([span['to_revision'] for span in status['spans']], revisions[:1])
-        self.assertIn(f'a restore reaches only revision {revisions[0]} of {revisions[2]}', status['problems'][0])
+        self.assertIn(
+            f'a restore reaches only revision {revisions[0]} of {revisions[2]}',
+            status['problems'][0],
+        )
 
         made = report(member, 'now')[1]
         code, status = report(member, 'status')
         self.assertEqual((code, status['spans'][1]['from_revision']), (0, revisions[2]))
-        times = re.search(r'\nany moment +(\S+) +(\S+) .*\nnothing \(gap\) +\S+ +(\S+) ', backup(member, 'status').stdout).groups()
+        times = re.search(
+            r'\nany moment +(\S+) +(\S+) .*\nnothing \(gap\) +\S+ +(\S+) ',
+            backup(member, 'status').stdout,
+        ).groups()
         for number, time in enumerate(times):
-            self.c.utl('restore', '--from', self.c.url, '--data-dir', self.c.work / f'restored{number}', '--at', time)
+            self.c.utl(
+                'restore',
+                '--from',
+                self.c.url,
+                '--data-dir',
+                self.c.work / f'restored{number}',
+                '--at',
+                time,
+            )
         next(self.c.target.glob(f'*/snapshots/{made["name"]}.db.enc')).write_bytes(b'cut')
         self.assertRegex(backup(member, 'list').stdout, f'{made["name"]} .* unreadable\n')
 
     def test_list_and_check_work_without_a_cluster_and_test_the_key(self):
-        member, = self.start(1)
+        (member,) = self.start(1)
         name = report(member, 'now')[1]['name']
-        variables = {'MAINSTAY_BACKUP_TO': self.c.url, 'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file)}
+        variables = {
+            'MAINSTAY_BACKUP_TO': self.c.url,
+            'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file),
+        }
         self.assertIn('Read by: member m1', backup(member, 'list', **variables).stdout)
-        self.assertIn('Read by: this machine', backup(member, 'list', '--backup-to', self.c.url).stdout)
-        self.assertEqual(backup(member, 'check', '--backup-key-file', self.c.key_file).returncode, 128)
+        self.assertIn(
+            'Read by: this machine', backup(member, 'list', '--backup-to', self.c.url).stdout
+        )
+        self.assertEqual(
+            backup(member, 'check', '--backup-key-file', self.c.key_file).returncode, 128
+        )
         member.stop()
 
-        self.assertRegex(backup(None, 'list', **variables).stdout, rf'Read by: this machine(.|\n)*\n{name} ')
-        (self.c.work / 'settings').write_text(''.join(f'{name}={value}\n' for name, value in variables.items()))
-        self.assertRegex(backup(member, 'list', '--env-file', self.c.work / 'settings').stdout, rf'\n{name} .* requested')
-        old, recent = self.c.target / f'check-1000-{1:016x}', self.c.target / f'check-4000000000-{1:016x}'
+        self.assertRegex(
+            backup(None, 'list', **variables).stdout, rf'Read by: this machine(.|\n)*\n{name} '
+        )
+        (self.c.work / 'settings').write_text(
+            ''.join(f'{name}={value}\n' for name, value in variables.items())
+        )
+        self.assertRegex(
+            backup(member, 'list', '--env-file', self.c.work / 'settings').stdout,
+            rf'\n{name} .* requested',
+        )
+        old, recent = (
+            self.c.target / f'check-1000-{1:016x}',
+            self.c.target / f'check-4000000000-{1:016x}',
+        )
         for directory in old, recent:
             directory.mkdir()
             (directory / 'small').touch()
-        self.assertRegex(backup(None, 'check', **variables).stdout, r'Tested by: this machine(.|\n)*All tests have passed')
+        self.assertRegex(
+            backup(None, 'check', **variables).stdout,
+            r'Tested by: this machine(.|\n)*All tests have passed',
+        )
         self.assertEqual(list(self.c.target.glob('check-*')), [recent])
 
         self.c.key_file.write_text('77' * 32 + '\n')
@@ -133,10 +214,12 @@ class DirectoryTest(CommandsTest):
         self.assertEqual((code, remarks(check['results'][0])), (1, {'key': 'failure'}))
         self.assertIn('needs a key that is not in the key file', str(check))
         code, check = report(None, 'check', '--backup-to', f'{self.c.url}/unmounted')
-        self.assertEqual((code, remarks(check['results'][0])), (1, {'list': 'failure', 'other tests': 'unknown'}))
+        self.assertEqual(
+            (code, remarks(check['results'][0])), (1, {'list': 'failure', 'other tests': 'unknown'})
+        )
 
     def test_status_fails_while_a_restore_cannot_read_the_lease(self):
-        member, = self.start(1)
+        (member,) = self.start(1)
         self.wait_until_healthy(member)
         records = next(self.c.target.iterdir()) / 'lease/000000005'
         records.mkdir(parents=True)
@@ -149,20 +232,22 @@ class DirectoryTest(CommandsTest):
         self.wait_until_healthy(member)
 
     def test_a_local_check_only_warns_of_another_cluster_with_another_key(self):
-        member, = self.start(1)
+        (member,) = self.start(1)
         self.c.wait_for_backup(member)
         other = self.enterContext(BackupCluster(1))
         other.key_file.write_text('11' * 32 + '\n')
         other.configure(self.c.url, access=('--backup-key-file', other.key_file))
         other.wait_for_backup(other.start()[0])
-        lineage, = (one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current'))
+        (lineage,) = (
+            one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current')
+        )
         code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
         self.assertEqual((code, remarks(check['results'][0])), (0, {'key': 'warning'}))
         self.assertIn(f'backups of lineage {lineage} cannot be read', str(check))
         self.assertEqual(report(member, 'check')[1]['verdict'], 'ok')
 
     def test_requested_backups_are_three_rounds_apart(self):
-        member, = self.start(1, '--backup-log-every=500ms')
+        (member,) = self.start(1, '--backup-log-every=500ms')
         first, second = (report(member, 'now')[1]['time_ms'] for _ in range(2))
         self.assertGreaterEqual(second - first, 1500)
 
@@ -189,13 +274,17 @@ class BucketTest(CommandsTest, S3TestCase):
         self.link = self.enterContext(contextlib.closing(link(self.s3)))
         self.c = self.enterContext(BackupCluster(size))
         credentials = self.c.work / 'credentials'
-        credentials.write_text(f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n')
+        credentials.write_text(
+            f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n'
+        )
         self.c.configure(self.link.url, access=('--backup-credentials-file', credentials))
 
     def check_locally(self, fault):
         """Runs a local check under `fault`. Returns its exit code, its result, and the requests that were forwarded."""
         forwarded = []
-        self.link.fault = lambda request: fault(request) or forwarded.append((request.command, request.path))
+        self.link.fault = lambda request: (
+            fault(request) or forwarded.append((request.command, request.path))
+        )
         code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
         return code, check['results'][0], forwarded
 
@@ -208,6 +297,7 @@ class BucketTest(CommandsTest, S3TestCase):
             if matches(request):
                 held.append(request.path)
                 release.wait(TIMEOUT_S)
+
         self.link.fault = fault
         return held, release
 
@@ -215,25 +305,45 @@ class BucketTest(CommandsTest, S3TestCase):
         self.prepare(0)
         untested = dict.fromkeys(['get', 'delete', 'multipart', 'abort uploads'], 'unknown')
         for denied, permission, expected in [
-                ('list', 's3:ListBucket', {'list': 'failure', 'key': 'unknown'}),
-                ('put', 's3:PutObject', {'put': 'failure', **untested}),
-                ('get', 's3:GetObject', {'get': 'failure'}),
-                ('multipart', 's3:PutObject', {'multipart': 'failure', 'abort uploads': 'unknown'}),
-                ('list uploads', 's3:ListBucketMultipartUploads', {'list uploads': 'warning', 'abort uploads': 'unknown'}),
-                ('abort uploads', 's3:AbortMultipartUpload', {'abort uploads': 'warning'}),
-                ('delete', 's3:DeleteObject', {'delete': 'warning', 'cleanup': 'warning'})]:
+            ('list', 's3:ListBucket', {'list': 'failure', 'key': 'unknown'}),
+            ('put', 's3:PutObject', {'put': 'failure', **untested}),
+            ('get', 's3:GetObject', {'get': 'failure'}),
+            ('multipart', 's3:PutObject', {'multipart': 'failure', 'abort uploads': 'unknown'}),
+            (
+                'list uploads',
+                's3:ListBucketMultipartUploads',
+                {'list uploads': 'warning', 'abort uploads': 'unknown'},
+            ),
+            ('abort uploads', 's3:AbortMultipartUpload', {'abort uploads': 'warning'}),
+            ('delete', 's3:DeleteObject', {'delete': 'warning', 'cleanup': 'warning'}),
+        ]:
             with self.subTest(denied):
-                code, result, forwarded = self.check_locally(lambda request: operation(request) == denied and refuse(request))
-                self.assertEqual((code, remarks(result)), (int('failure' in expected.values()), expected))
-                self.assertIn(permission, next(one['summary'] for one in result['report']['findings'] if one['check'] == denied))
+                code, result, forwarded = self.check_locally(
+                    lambda request: operation(request) == denied and refuse(request)
+                )
+                self.assertEqual(
+                    (code, remarks(result)), (int('failure' in expected.values()), expected)
+                )
+                self.assertIn(
+                    permission,
+                    next(
+                        one['summary']
+                        for one in result['report']['findings']
+                        if one['check'] == denied
+                    ),
+                )
                 self.assertNotIn(SECRET, str(result))
                 self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
-                last = {path.split('?')[0]: command for command, path in forwarded if '/check-' in path and command != 'GET'}
+                last = {
+                    path.split('?')[0]: command
+                    for command, path in forwarded
+                    if '/check-' in path and command != 'GET'
+                }
                 self.assertTrue(denied == 'delete' or set(last.values()) == {'DELETE'}, last)
 
     def test_the_commands_work_on_a_bucket_that_cannot_overwrite_or_delete(self):
         self.prepare(1, WriteOnceLink)
-        member, = self.c.start()
+        (member,) = self.c.start()
         name = report(member, 'now')[1]['name']
         code, check = report(member, 'check')
         self.assertEqual((code, check['verdict']), (0, 'ok'))
@@ -241,12 +351,14 @@ class BucketTest(CommandsTest, S3TestCase):
         self.assertEqual([path.rsplit('/', 1)[1] for path in self.link.names('/check-')], ['small'])
         self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
         self.wait_until_healthy(member)
-        lineage, = report(member, 'list')[1]['histories']
+        (lineage,) = report(member, 'list')[1]['histories']
         self.assertEqual(lineage['backups'][-1]['name'], name)
 
         self.link.refusal = NO_REASON
         code, check = report(member, 'check')
-        self.assertEqual((code, remarks(check['results'][0])), (0, {'delete': 'warning', 'cleanup': 'warning'}))
+        self.assertEqual(
+            (code, remarks(check['results'][0])), (0, {'delete': 'warning', 'cleanup': 'warning'})
+        )
         self.assertIn('expected if the bucket is immutable', str(check))
 
     def test_concurrent_requests_share_a_backup_and_survive_the_death_of_the_lease_holder(self):
@@ -254,7 +366,9 @@ class BucketTest(CommandsTest, S3TestCase):
         leader = self.c.start()[0]
         holder = self.wait_until_healthy(leader)
         survivors = [member for member in self.c.members if member is not holder]
-        held, release = self.hold(lambda request: request.command == 'PUT' and '.db.' in request.path)
+        held, release = self.hold(
+            lambda request: request.command == 'PUT' and '.db.' in request.path
+        )
         leader.put({'before': 'the first request'})
         first = leader.spawn_ctl('backup', 'now')
         wait_until(lambda: held, first.log)
@@ -265,17 +379,28 @@ class BucketTest(CommandsTest, S3TestCase):
             command.expect_log(f'Waiting for {holder.name} to finish an earlier backup')
         holder.kill()
         for command in first, *later:
-            wait_until(lambda: command.log().count('Waiting for m') > 1 and command.log().endswith('backup.\n'), command.log)
+            wait_until(
+                lambda: (
+                    command.log().count('Waiting for m') > 1 and command.log().endswith('backup.\n')
+                ),
+                command.log,
+            )
         release.set()
         for command in first, *later:
             self.assertEqual(command.process.wait(TIMEOUT_S), 0, command.log())
             self.assertIn(f'Revision: {revision}\n', command.log())
-        self.assertLess(len({re.search('Backup: +(.*)', command.log())[1] for command in later}), len(later))
-        self.assertIn(f'Not included: {holder.name} does not respond', backup(leader, 'check').stdout)
+        self.assertLess(
+            len({re.search('Backup: +(.*)', command.log())[1] for command in later}), len(later)
+        )
+        self.assertIn(
+            f'Not included: {holder.name} does not respond', backup(leader, 'check').stdout
+        )
 
-    def test_a_backup_is_not_confirmed_unless_the_lease_is_read_after_its_manifest_was_written(self):
+    def test_a_backup_is_not_confirmed_unless_the_lease_is_read_after_its_manifest_was_written(
+        self,
+    ):
         self.prepare(1)
-        member, = self.c.start()
+        (member,) = self.c.start()
         self.wait_until_healthy(member)
         written = threading.Event()
 
@@ -283,6 +408,7 @@ class BucketTest(CommandsTest, S3TestCase):
             if request.command == 'PUT' and re.search(r'/snapshots/.*\.json$', request.path):
                 written.set()
             return written.is_set() and request.path.endswith('/duty.json') and refuse(request)
+
         self.link.fault = hide_lease_after_manifest
         failed = backup(member, 'now')
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
@@ -296,8 +422,9 @@ class BucketTest(CommandsTest, S3TestCase):
             if re.search(r'/snapshots/.*\.json$', request.path):
                 {'PUT': manifests, 'DELETE': deleted}.get(request.command, []).append(request.path)
             return len(manifests) > 1 and request.path.endswith('/duty.json') and refuse(request)
+
         self.link.fault = hide_lease_after_second_manifest
-        member, = self.c.members
+        (member,) = self.c.members
         member.start('--backup-every=1s', '--backup-keep=1s')
         self.assertTrue(member.wait_for_log('may not last, because the backup lease is unreadable'))
         self.assertEqual(deleted, [])
@@ -314,11 +441,14 @@ class BucketTest(CommandsTest, S3TestCase):
             if denied.is_set() and request.command == 'PUT' and '.db.' in request.path:
                 uploading.set()
                 release.wait(TIMEOUT_S)
+
         self.link.fault = fault
-        member, = self.c.members
+        (member,) = self.c.members
         member.start('--backup-every=100ms', '--backup-keep=1s')
         wait_until(uploading.is_set, member.log)
-        self.assertRegex(unwrapped(backup(member, 'status').stdout), 'WARNING backups .*s3:DeleteObject')
+        self.assertRegex(
+            unwrapped(backup(member, 'status').stdout), 'WARNING backups .*s3:DeleteObject'
+        )
 
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)
@@ -326,36 +456,59 @@ class BucketTest(CommandsTest, S3TestCase):
         member = self.c.start()[0]
         failed = backup(member, 'now')
         self.assertEqual((failed.returncode, failed.stdout), (1, ''))
-        self.assertRegex(failed.stderr, r'no member can make the backup\n  m1 failed to update the target .*AccessDenied')
+        self.assertRegex(
+            failed.stderr,
+            r'no member can make the backup\n  m1 failed to update the target .*AccessDenied',
+        )
         wait_until(lambda: backup(member, 'status').returncode == 1, interval=0.1)
-        self.assertRegex(unwrapped(backup(member, 'status').stdout), 'FAILURE.* no responding member holds the backup lease.*AccessDenied')
+        self.assertRegex(
+            unwrapped(backup(member, 'status').stdout),
+            'FAILURE.* no responding member holds the backup lease.*AccessDenied',
+        )
         code, check = report(member, 'check')
-        self.assertEqual((code, [remarks(one)['put'] for one in check['results']]), (1, ['failure'] * 3))
+        self.assertEqual(
+            (code, [remarks(one)['put'] for one in check['results']]), (1, ['failure'] * 3)
+        )
 
         self.link.heal()
         self.wait_until_healthy(member)
-        self.link.fault = lambda request: operation(request) == 'put' and '.db.' in request.path and refuse(request)
+        self.link.fault = lambda request: (
+            operation(request) == 'put' and '.db.' in request.path and refuse(request)
+        )
         self.assertRegex(backup(member, 'now').stderr, r'failed to make the backup: .*AccessDenied')
         code, status = report(member, 'status')
-        self.assertRegex(f'{code} {status["problems"][0]}', '^1 m. failed to make a backup .*AccessDenied')
+        self.assertRegex(
+            f'{code} {status["problems"][0]}', '^1 m. failed to make a backup .*AccessDenied'
+        )
         self.link.heal()
         self.assertEqual(backup(member, 'now').returncode, 0)
         self.wait_until_healthy(member)
-        self.assertRegex(backup(member, 'status').stdout, r'Backups: +ok(.|\n)*Last error: +resolved; ')
+        self.assertRegex(
+            backup(member, 'status').stdout, r'Backups: +ok(.|\n)*Last error: +resolved; '
+        )
 
     def test_a_hanging_bucket_delays_only_the_commands_that_read_it(self):
         self.prepare(1)
-        member, = self.c.start()
+        (member,) = self.c.start()
         self.wait_until_healthy(member)
         held, _ = self.hold(lambda request: operation(request) == 'list')
         code, status = report(member, 'status', '--timeout=100ms')
-        self.assertEqual((code, status['lease_holder'], status['last_backup']['revision']), (0, 'm1', 1))
+        self.assertEqual(
+            (code, status['lease_holder'], status['last_backup']['revision']), (0, 'm1', 1)
+        )
         self.assertNotIn('problems', status)
-        self.assertEqual([one['summary'] for one in status['findings'] if one['verdict'] == 'unknown'],
-                         ['what can be restored is unknown: --timeout has passed while waiting for m1 to list the target'])
+        self.assertEqual(
+            [one['summary'] for one in status['findings'] if one['verdict'] == 'unknown'],
+            [
+                'what can be restored is unknown: --timeout has passed while waiting for m1 to list the target'
+            ],
+        )
         wait_until(lambda: held)
         self.assertIn('--timeout has passed', backup(member, 'now', '--timeout=100ms').stderr)
-        self.assertIn('"backups"', run('mainstayctl', '--endpoints', member.address, 'doctor', '-w', 'json').stdout)
+        self.assertIn(
+            '"backups"',
+            run('mainstayctl', '--endpoints', member.address, 'doctor', '-w', 'json').stdout,
+        )
         self.assertEqual(member.stop(), -signal.SIGTERM)
 
 

@@ -2,6 +2,7 @@
 
 Real members write backups to a directory, and mainstayutl reads them.
 """
+
 import contextlib
 import hashlib
 import json
@@ -11,7 +12,17 @@ import subprocess
 import unittest
 import unittest.mock
 
-from tests.harness import ALL_KEYS, Cluster, TestCase, encode, main, run, self_signed_certificate, start_together, wait_until
+from tests.harness import (
+    ALL_KEYS,
+    Cluster,
+    TestCase,
+    encode,
+    main,
+    run,
+    self_signed_certificate,
+    start_together,
+    wait_until,
+)
 from tests.harness.backups import BackupCluster, enable_auth, everything_on, metric, now, state
 
 
@@ -57,16 +68,27 @@ class OneMemberTest(TestCase):
         self.assertEqual(self.start('--bcrypt-cost=4')[0], 1)
         for lease in 7, 8:
             m.call('lease/grant', {'ID': lease, 'TTL': 900})
-            m.call('kv/put', {'key': encode(f'leased{lease}'), 'value': encode('v'), 'lease': lease})
+            m.call(
+                'kv/put', {'key': encode(f'leased{lease}'), 'value': encode('v'), 'lease': lease}
+            )
         early, early_time = state(m), now()
         m.call('lease/revoke', {'ID': 7})
         m.call('kv/compaction', {'revision': 3})
-        m.call('kv/txn', {'compare': [{'key': encode('leased7'), 'target': 'CREATE', 'create_revision': 0}],
-                          'success': [{'request_put': {'key': encode(key), 'value': encode('t')}} for key in 'ab']})
+        m.call(
+            'kv/txn',
+            {
+                'compare': [{'key': encode('leased7'), 'target': 'CREATE', 'create_revision': 0}],
+                'success': [
+                    {'request_put': {'key': encode(key), 'value': encode('t')}} for key in 'ab'
+                ],
+            },
+        )
         # Raise a NOSPACE alarm for a learner, and clear the alarm by removing the learner. A
         # restore that replays the archived WAL must clear the alarm at the same point. Otherwise
         # the replay would reject the put of 'c'.
-        learner = m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})['member']['ID']
+        learner = m.call(
+            'cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
+        )['member']['ID']
         m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'})
         self.assertNotEqual(m.post('kv/put', {'key': encode('refused')})[0], 200)
         m.call('cluster/member/remove', {'ID': learner})
@@ -77,18 +99,26 @@ class OneMemberTest(TestCase):
         last = self.save({'d': '1'})
         with c.restored('--at', early_time) as copy:
             self.assertEqual(state(copy), early)
-            self.assertEqual(copy.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased7')])
+            self.assertEqual(
+                copy.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased7')]
+            )
         with c.restored('--at', middle[0]) as copy:
-            self.assertEqual((state(copy), copy.call('lease/leases', {})['leases']), (middle, [{'ID': '8'}]))
+            self.assertEqual(
+                (state(copy), copy.call('lease/leases', {})['leases']), (middle, [{'ID': '8'}])
+            )
         with c.restored() as copy:
             self.assertNotEqual(copy.post('kv/range', ALL_KEYS)[0], 200)
             copy.log_in()
             self.assertEqual(state(copy), last)
         self.assertIn(['hash', str(last[2]), str(last[2]), 'ok'], c.rows('drill', '--from', c.url))
         idle_time = now()
-        wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs)
-        self.assertIn(f'ends too early; the last state before that is revision {last[0]}',
-                      c.restore_error('--at', '2199-01-01T00:00:00Z'))
+        wait_until(
+            lambda: c.attempt('snapshot', 'ls', c.url, '--at', idle_time).returncode == 0, c.logs
+        )
+        self.assertIn(
+            f'ends too early; the last state before that is revision {last[0]}',
+            c.restore_error('--at', '2199-01-01T00:00:00Z'),
+        )
         self.assertIn('ends too early', c.restore_error('--at', last[0] + 1))
         self.assertIn('the oldest backup is', c.restore_error('--at', '2001-01-01T00:00:00+02:00'))
         self.assertIn('--at must be', c.restore_error('--at', ''))
@@ -100,24 +130,47 @@ class OneMemberTest(TestCase):
         self.save({'k': 'archived'})
         m.stop()
         stored = everything_on(c.target)
-        self.assertEqual([text for text in (token, b'hunter2', b'archived') if text in stored], [b'archived'])
+        self.assertEqual(
+            [text for text in (token, b'hunter2', b'archived') if text in stored], [b'archived']
+        )
 
     def test_a_certificate_that_names_no_user_adds_nothing_to_the_wal(self):
         m, c = self.m, self.c
         subjects = {'stranger': '/CN=stranger', 'nameless': '/O=nameless', 'root': '/CN=root'}
-        pems = [self_signed_certificate(c.work, name, subject) for name, subject in subjects.items()]
+        pems = [
+            self_signed_certificate(c.work, name, subject) for name, subject in subjects.items()
+        ]
         ca, url = c.work / 'ca.pem', f'https://127.0.0.1:{c.reserve_port()}'
         ca.write_text(''.join(path.read_text() for path in pems))
-        self.start('--bcrypt-cost=4', f'--listen-client-urls=http://127.0.0.1:{m.port},{url}', '--client-cert-auth',
-                   f'--trusted-ca-file={ca}', f'--cert-file={c.work}/root.pem', f'--key-file={c.work}/root.pem')
+        self.start(
+            '--bcrypt-cost=4',
+            f'--listen-client-urls=http://127.0.0.1:{m.port},{url}',
+            '--client-cert-auth',
+            f'--trusted-ca-file={ca}',
+            f'--cert-file={c.work}/root.pem',
+            f'--key-file={c.work}/root.pem',
+        )
         enable_auth(m)
 
         def ctl(name, *arguments):
-            done = run('mainstayctl', f'--endpoints={url}', f'--cacert={ca}', f'--cert={name}.pem', f'--key={name}.pem',
-                       '--dial-timeout=60s', '--command-timeout=60s', *arguments, cwd=c.work)
+            done = run(
+                'mainstayctl',
+                f'--endpoints={url}',
+                f'--cacert={ca}',
+                f'--cert={name}.pem',
+                f'--key={name}.pem',
+                '--dial-timeout=60s',
+                '--command-timeout=60s',
+                *arguments,
+                cwd=c.work,
+            )
             return done.stdout + done.stderr
+
         index = m.call('maintenance/status', {})['raftIndex']
-        for name, admin_error in ('stranger', 'user name not found'), ('nameless', 'user name is empty'):
+        for name, admin_error in (
+            ('stranger', 'user name not found'),
+            ('nameless', 'user name is empty'),
+        ):
             self.assertIn('permission denied', ctl(name, 'put', 'k', 'v'))
             self.assertIn(admin_error, ctl(name, 'role', 'add', 'r'))
         self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
@@ -136,20 +189,41 @@ class OneMemberTest(TestCase):
                 text = m.post(path, request)[1]
             self.assertEqual(m.call('maintenance/status', {})['raftIndex'], index)
             return text
+
         key, empty = {'key': encode('k')}, {'request_txn': {}}
-        for path, request in (('kv/put', key), ('kv/deleterange', key), ('kv/txn', {'success': [{'request_put': key}]}),
-                              ('auth/role/add', {'name': 'r'}), ('auth/disable', {'x': 0}), ('lease/grant', {'TTL': 9}),
-                              ('auth/user/add', {'name': 'u', 'options': {'no_password': True}}),
-                              ('auth/user/changepw', {'name': 'root', 'hashedPassword': 'aGFzaA=='}),
-                              ('lock/lock', {'name': encode('l'), 'lease': 1}), ('election/resign', {'leader': key})):
+        for path, request in (
+            ('kv/put', key),
+            ('kv/deleterange', key),
+            ('kv/txn', {'success': [{'request_put': key}]}),
+            ('auth/role/add', {'name': 'r'}),
+            ('auth/disable', {'x': 0}),
+            ('lease/grant', {'TTL': 9}),
+            ('auth/user/add', {'name': 'u', 'options': {'no_password': True}}),
+            ('auth/user/changepw', {'name': 'root', 'hashedPassword': 'aGFzaA=='}),
+            ('lock/lock', {'name': encode('l'), 'lease': 1}),
+            ('election/resign', {'leader': key}),
+        ):
             self.assertIn('user name is empty', anonymous(path, request), path)
-        self.assertIn('authentication failed', anonymous('auth/authenticate', {'name': 'root', 'password': 'no'}))
+        self.assertIn(
+            'authentication failed',
+            anonymous('auth/authenticate', {'name': 'root', 'password': 'no'}),
+        )
         response = json.loads(anonymous('kv/txn', {'success': [empty, empty], 'failure': [empty]}))
         nested = [one['response_txn']['succeeded'] for one in response.get('responses', [])]
         self.assertEqual((response.get('succeeded'), nested), (True, [True, True]))
-        self.assertIn('user name is empty', anonymous('kv/txn', {'success': [empty], 'failure': [{'request_txn': {'compare': [key]}}]}))
-        self.assertIn('request is too large', anonymous('kv/put', {**key, 'value': encode('v' * 1000)}))
-        for alarm, put_error, delete_error in ('NOSPACE', 'space exceeded', 'user name is empty'), ('CORRUPT', 'corrupt', 'corrupt'):
+        self.assertIn(
+            'user name is empty',
+            anonymous(
+                'kv/txn', {'success': [empty], 'failure': [{'request_txn': {'compare': [key]}}]}
+            ),
+        )
+        self.assertIn(
+            'request is too large', anonymous('kv/put', {**key, 'value': encode('v' * 1000)})
+        )
+        for alarm, put_error, delete_error in (
+            ('NOSPACE', 'space exceeded', 'user name is empty'),
+            ('CORRUPT', 'corrupt', 'corrupt'),
+        ):
             m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': 1, 'alarm': alarm})
             self.assertIn(put_error, anonymous('kv/put', key))
             self.assertIn(delete_error, anonymous('kv/deleterange', key))
@@ -170,7 +244,14 @@ class OneMemberTest(TestCase):
             m.stop()
             self.assertNotIn('failed to make', m.log())
             shutil.rmtree(m.dir)
-            c.utl('restore', '--from', c.url, *m.identity_flags(), '--bump-revision=1000', '--mark-compacted')
+            c.utl(
+                'restore',
+                '--from',
+                c.url,
+                *m.identity_flags(),
+                '--bump-revision=1000',
+                '--mark-compacted',
+            )
         self.assertEqual(self.start()[:2], (revision + 1000, revision + 1000))
         c.utl('drill', '--from', c.url)
 
@@ -178,7 +259,13 @@ class OneMemberTest(TestCase):
         c = self.c
         self.start()
         states = [self.save({'k': str(i)}) for i in range(3)]
-        wait_until(lambda: (lease := json.loads(self.files('duty.json')[0].read_text())['content'])['saved'] == lease['index'], c.logs)
+        wait_until(
+            lambda: (
+                (lease := json.loads(self.files('duty.json')[0].read_text())['content'])['saved']
+                == lease['index']
+            ),
+            c.logs,
+        )
         self.m.stop()
         (snapshot, manifest), segments = self.files('snapshots/*'), self.files('log/*')[-3:]
         for path in snapshot, manifest, segments[1]:
@@ -191,9 +278,14 @@ class OneMemberTest(TestCase):
         with replaced(segments[2], None):
             self.assertIn('were archived, but are gone', c.restore_error())
         with replaced(self.files('duty.json')[0], None):
-            self.assertRegex(c.restore_error(), f'may not end at revision {states[2][0]}.*add --at latest')
+            self.assertRegex(
+                c.restore_error(), f'may not end at revision {states[2][0]}.*add --at latest'
+            )
             self.assertRegex(c.attempt('drill', '--from', c.url).stdout, 'later log.*FAILED')
-            self.assertIn('Warning: the lineage may not end', c.attempt('snapshot', 'ls', c.url, '--at', 'latest').stderr)
+            self.assertIn(
+                'Warning: the lineage may not end',
+                c.attempt('snapshot', 'ls', c.url, '--at', 'latest').stderr,
+            )
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
             self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
@@ -201,10 +293,15 @@ class OneMemberTest(TestCase):
         # drill` rehearses a restore by starting a server on the backup. It must notice that this
         # server's state differs from the manifest.
         content = json.dumps({**json.loads(manifest.read_text())['content'], 'hash': 1, 'keys': 5})
-        check = hashlib.sha256(f'document\n{manifest.relative_to(c.target)}\n{content}'.encode()).hexdigest()
+        check = hashlib.sha256(
+            f'document\n{manifest.relative_to(c.target)}\n{content}'.encode()
+        ).hexdigest()
         with replaced(manifest, f'{{"key":"","check":"{check}","content":{content}}}\n'.encode()):
             done = c.attempt('drill', '--from', c.url, '--backup', manifest.stem, '-w', 'json')
-            self.assertEqual([row['check'] for row in json.loads(done.stdout) if row['result'] != 'ok'], ['hash', 'keys', 'drill'])
+            self.assertEqual(
+                [row['check'] for row in json.loads(done.stdout) if row['result'] != 'ok'],
+                ['hash', 'keys', 'drill'],
+            )
             self.assertIn('does not hold the state that its manifest says', c.restore_error())
 
     def test_encryption_and_key_rotation(self):
@@ -213,7 +310,9 @@ class OneMemberTest(TestCase):
         self.start()
         self.save({'a': 'Zq8#confidential'})
         self.m.stop()
-        self.assertFalse([path for path in self.files('*/*') if b'confidential' in path.read_bytes()])
+        self.assertFalse(
+            [path for path in self.files('*/*') if b'confidential' in path.read_bytes()]
+        )
         with replaced(c.key_file, b'11' * 32):
             self.assertIn('needs a key that is not in the key file', c.restore_error())
         with replaced(c.key_file, b'password'):
@@ -231,31 +330,49 @@ class OneMemberTest(TestCase):
         c = self.c
         self.start()
         common, old = self.save({'k': 'common'}), self.save({'k': 'old'})
-        first, = c.backups()
+        (first,) = c.backups()
         self.restore('--at', common[0], '--bump-revision=0')
         new = self.save({'k': 'new'})
         self.assertEqual((new[0], c.restored_state()), (old[0], new))
         self.assertIn('each of them has the requested moment', c.restore_error('--at', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
 
-    def test_a_restored_lineage_with_a_new_cluster_id_is_the_default_while_the_original_is_inactive(self):
+    def test_a_restored_lineage_with_a_new_cluster_id_is_the_default_while_the_original_is_inactive(
+        self,
+    ):
         m, c = self.m, self.c
         self.start()
         old, old_time = self.save({'k': 'old'}), now()
-        wait_until(lambda: c.attempt('snapshot', 'ls', c.url, '--at', old_time).returncode == 0, c.logs)
+        wait_until(
+            lambda: c.attempt('snapshot', 'ls', c.url, '--at', old_time).returncode == 0, c.logs
+        )
         original = m.dir
         self.restore('--initial-cluster-token=other', '--bump-revision=1000', '--mark-compacted')
         self.save({'k': 'new'})
         m.stop()
         first, second = c.lineages()
-        self.assertRegex(c.utl('drill', '--from', c.url), f'{second}: it was restored from lineage {first}')
-        for flags, value in ((), 'new'), (('--at', old_time), 'old'), (('--at', old[0]), 'old'), (('--lineage', first), 'old'):
+        self.assertRegex(
+            c.utl('drill', '--from', c.url), f'{second}: it was restored from lineage {first}'
+        )
+        for flags, value in (
+            ((), 'new'),
+            (('--at', old_time), 'old'),
+            (('--at', old[0]), 'old'),
+            (('--lineage', first), 'old'),
+        ):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
-        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--lineage', first, '--to-lineage', second), [['changed', 'k', '2', '1003']])
-        self.assertIn(f'"history":"{first}"', c.utl('snapshot', 'ls', '--backups', c.url, '-w', 'json'))
+        self.assertEqual(
+            c.rows('snapshot', 'diff', c.url, '--lineage', first, '--to-lineage', second),
+            [['changed', 'k', '2', '1003']],
+        )
+        self.assertIn(
+            f'"history":"{first}"', c.utl('snapshot', 'ls', '--backups', c.url, '-w', 'json')
+        )
         m.dir = original
         self.start()
-        self.assertIn(f'lineage {first} may have been in use after {second} began', c.restore_error())
+        self.assertIn(
+            f'lineage {first} may have been in use after {second} began', c.restore_error()
+        )
 
     def test_a_second_restore_of_a_lineage_replaces_the_first_while_the_first_is_inactive(self):
         m, c = self.m, self.c
@@ -264,18 +381,33 @@ class OneMemberTest(TestCase):
         for value in 'first', 'second':
             previous = m.dir
             start = self.restore('--at', moment, '--bump-revision=1000', '--mark-compacted')[0]
-            self.assertGreater(start, max(revisions, default=0) + 500, 'the bump must exceed all that clients have seen')
+            self.assertGreater(
+                start,
+                max(revisions, default=0) + 500,
+                'the bump must exceed all that clients have seen',
+            )
             revisions.append(self.save({'k': value})[0])
         m.stop()
         original, first, second = c.lineages()
-        self.assertIn(f'clients may have seen revision {revisions[1]}',
-                      c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--lineage', original).stderr)
-        self.assertIn(f'{second}: it was restored from lineage {original} in place of {first}', c.utl('drill', '--from', c.url))
-        for flags, value in ((), 'second'), (('--at', revisions[0]), 'first'), (('--at', moment), 'original'):
+        self.assertIn(
+            f'clients may have seen revision {revisions[1]}',
+            c.attempt('snapshot', 'unpack', c.url, c.work / 'db', '--lineage', original).stderr,
+        )
+        self.assertIn(
+            f'{second}: it was restored from lineage {original} in place of {first}',
+            c.utl('drill', '--from', c.url),
+        )
+        for flags, value in (
+            ((), 'second'),
+            (('--at', revisions[0]), 'first'),
+            (('--at', moment), 'original'),
+        ):
             self.assertEqual(c.utl('snapshot', 'get', c.url, 'k', *flags), f'k\n{value}\n')
         m.dir = previous
         self.start()
-        self.assertIn(f'lineage {first} may have been in use after {second} began', c.restore_error())
+        self.assertIn(
+            f'lineage {first} may have been in use after {second} began', c.restore_error()
+        )
 
     def test_a_cluster_that_started_empty_neither_hides_nor_deletes_older_backups(self):
         m, c = self.m, self.c
@@ -293,9 +425,14 @@ class OneMemberTest(TestCase):
         m.stop()
         first, second = c.lineages()
         for flags in (), ('--at', 'latest'), ('--at', old[0]):
-            self.assertRegex(c.restore_error(*flags), f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys')
+            self.assertRegex(
+                c.restore_error(*flags),
+                f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys',
+            )
         self.assertEqual(c.attempt('drill', '--from', c.url).returncode, 1)
-        self.assertEqual([c.restored_state('--lineage', one) for one in (first, second)], [old, new])
+        self.assertEqual(
+            [c.restored_state('--lineage', one) for one in (first, second)], [old, new]
+        )
         self.assertTrue(all(path.exists() for path in objects))
 
     def test_the_only_snapshot_outlives_its_manifest_until_it_expires(self):
@@ -334,18 +471,24 @@ class OneMemberTest(TestCase):
         other.start('--backup-to', c.url)
         theirs = twin.wait_until_archived(other)
         self.assertIn('a diverged copy of lineage', c.restore_error())
-        self.assertEqual([c.restored_state('--lineage', one) for one in c.lineages()], [ours, theirs])
+        self.assertEqual(
+            [c.restored_state('--lineage', one) for one in c.lineages()], [ours, theirs]
+        )
 
     def test_two_clusters_share_a_target_and_backup_options_work_in_yaml_and_the_environment(self):
         self.start()
         ours = self.save({'k': 'ours'})
         second = self.enterContext(Cluster(1))
         other, config = second.members[0], second.work / 'config.yaml'
-        config.write_text(f'data-dir: {other.dir}\nlisten-peer-urls: {other.peer_url}\nlisten-client-urls: http://{other.address}\n'
-                          f'backup-to: {self.c.url}\nbackup-every: 2h\nbackup-log-every: 50ms\nbackup-keep: 1h 2d\nbackup-keep-log: 0\n')
+        config.write_text(
+            f'data-dir: {other.dir}\nlisten-peer-urls: {other.peer_url}\nlisten-client-urls: http://{other.address}\n'
+            f'backup-to: {self.c.url}\nbackup-every: 2h\nbackup-log-every: 50ms\nbackup-keep: 1h 2d\nbackup-keep-log: 0\n'
+        )
         other.start('--config-file', config)
         self.assertTrue(other.wait_for_log('made and verified a backup'))
-        self.assertEqual((metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0))
+        self.assertEqual(
+            (metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0)
+        )
         other.stop()
         self.assertIn('choose one with --lineage ID', self.c.restore_error())
         cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
@@ -372,7 +515,7 @@ class OneMemberTest(TestCase):
         wait_until(lambda: metric(m, 'successes_total') == 3, m.log)
         c.utl('drill', '--from', c.url)
         m.stop()
-        lease, = self.files('duty.json')
+        (lease,) = self.files('duty.json')
         lease.unlink()
         # Replace the backup lease file, which names the member that writes backups, with a FIFO.
         # Opening a FIFO blocks forever, like opening a file on a dead NFS server. The member must
@@ -390,24 +533,43 @@ class OneMemberTest(TestCase):
         oldest = self.files('snapshots/*')[:2] + self.files('log/*')
         notes = oldest[0].with_name('notes.txt')
         notes.touch()
-        wait_until(lambda: self.save({'k': 'more'}) and not any(path.exists() for path in oldest), m.log)
+        wait_until(
+            lambda: self.save({'k': 'more'}) and not any(path.exists() for path in oldest), m.log
+        )
         last = state(m)
         m.call('maintenance/alarm', {'action': 'ACTIVATE', 'memberID': 1, 'alarm': 'CORRUPT'})
         self.assertTrue(m.wait_for_log('the CORRUPT alarm is raised'))
         m.stop()
         self.assertTrue(notes.exists())
-        self.assertIn(f'hash {last[2]},', c.utl('snapshot', 'unpack', c.url, c.work / 'db', '--backup', c.backups()[0], '--at', 'latest'))
+        self.assertIn(
+            f'hash {last[2]},',
+            c.utl(
+                'snapshot',
+                'unpack',
+                c.url,
+                c.work / 'db',
+                '--backup',
+                c.backups()[0],
+                '--at',
+                'latest',
+            ),
+        )
 
     def test_the_drill_repeats_checks_the_backup_age_and_cleans_up_when_killed(self):
         c = self.c
         self.start()
         self.assertRegex(c.attempt('drill', '--from', c.url, '--max-age=1ms').stdout, 'age.*FAILED')
-        self.assertIn('exited during startup', c.attempt('drill', '--from', c.url, '--server=/bin/false').stderr)
-        with subprocess.Popen(c.command('drill', '--from', c.url, '--every=1ms', '-w', 'json'), stdout=subprocess.PIPE) as drill:
+        self.assertIn(
+            'exited during startup',
+            c.attempt('drill', '--from', c.url, '--server=/bin/false').stderr,
+        )
+        with subprocess.Popen(
+            c.command('drill', '--from', c.url, '--every=1ms', '-w', 'json'), stdout=subprocess.PIPE
+        ) as drill:
             try:
                 for _ in range(2):
                     self.assertEqual(json.loads(drill.stdout.readline())[-1]['result'], 'ok')
-                scratch, = c.scratch.iterdir()
+                (scratch,) = c.scratch.iterdir()
                 wait_until((scratch / 'drill/server.log').exists, str)
             finally:
                 drill.kill()
@@ -421,16 +583,34 @@ class OneMemberTest(TestCase):
         self.save({'/r/pods/a': '4444', '/r/nodes/n': '333', '\x1b': '5'})
         m.stop()
         c.utl('snapshot', 'unpack', c.url, c.work / 'db')
-        changes = [['added', '\\x1b', '0', '8'], ['rewritten', '/r/nodes/n', '4', '7'], ['changed', '/r/pods/a', '2', '6'],
-                   ['deleted', '/r/pods/b', '3', '0']]
+        changes = [
+            ['added', '\\x1b', '0', '8'],
+            ['rewritten', '/r/nodes/n', '4', '7'],
+            ['changed', '/r/pods/a', '2', '6'],
+            ['deleted', '/r/pods/b', '3', '0'],
+        ]
         for source in c.url, c.target, c.work / 'db', m.dir:
-            self.assertEqual(c.rows('snapshot', 'ls', source),
-                             [['/r/pods/', '1', '13', '4', '43'], ['/r/nodes/', '1', '13', '2', '26'], ['\\x1b', '1', '2', '1', '2']])
-            self.assertEqual(c.utl('snapshot', 'get', source, '/r/pods/b', '--at', before), '/r/pods/b\n22\n')
-            self.assertEqual(c.rows('snapshot', 'diff', source, c.work / 'db', '--at', before), changes)
-        self.assertEqual(c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-at=2'),
-                         [['added', '/r/pods/a', '0', '2']])
-        self.assertIn('contains revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--at=9').stderr)
+            self.assertEqual(
+                c.rows('snapshot', 'ls', source),
+                [
+                    ['/r/pods/', '1', '13', '4', '43'],
+                    ['/r/nodes/', '1', '13', '2', '26'],
+                    ['\\x1b', '1', '2', '1', '2'],
+                ],
+            )
+            self.assertEqual(
+                c.utl('snapshot', 'get', source, '/r/pods/b', '--at', before), '/r/pods/b\n22\n'
+            )
+            self.assertEqual(
+                c.rows('snapshot', 'diff', source, c.work / 'db', '--at', before), changes
+            )
+        self.assertEqual(
+            c.rows('snapshot', 'diff', c.url, '--backup', c.backups()[0], '--to-at=2'),
+            [['added', '/r/pods/a', '0', '2']],
+        )
+        self.assertIn(
+            'contains revisions 1 to 8', c.attempt('snapshot', 'ls', c.work / 'db', '--at=9').stderr
+        )
 
 
 class ThreeMembersTest(TestCase):
@@ -439,9 +619,11 @@ class ThreeMembersTest(TestCase):
 
     def follower_with_backup_lease(self, members):
         """Waits until exactly one of the members holds the backup lease and is a follower. Returns that member."""
+
         def settled():
             holders = [m for m in members if metric(m, 'on_duty')]
             return len(holders) == 1 and not holders[0].is_leader() and holders[0]
+
         return wait_until(settled, self.c.logs)
 
     def test_one_follower_holds_the_backup_lease_and_freezing_it_leaves_no_gap(self):
@@ -455,13 +637,31 @@ class ThreeMembersTest(TestCase):
         second = self.follower_with_backup_lease(others)
         first.resume()
         move = {'targetID': second.call('maintenance/status', {})['header']['member_id']}
-        wait_until(lambda: any(m.post('maintenance/transfer-leadership', move)[0] == 200 for m in c.members), c.logs)
+        wait_until(
+            lambda: any(
+                m.post('maintenance/transfer-leadership', move)[0] == 200 for m in c.members
+            ),
+            c.logs,
+        )
         self.follower_with_backup_lease(c.members).put({'after': 'the move'})
         last = c.wait_until_archived(first)
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
         c.kill()
-        plan = json.loads(c.utl('restore', '--from', c.url, '--at', last[0], '--bump-revision=0', '--dry-run',
-                                '--data-dir', c.work / 'planned', '-w', 'json'))
+        plan = json.loads(
+            c.utl(
+                'restore',
+                '--from',
+                c.url,
+                '--at',
+                last[0],
+                '--bump-revision=0',
+                '--dry-run',
+                '--data-dir',
+                c.work / 'planned',
+                '-w',
+                'json',
+            )
+        )
         for member in c.members:
             shutil.rmtree(member.dir)
             c.utl('restore', '--from', c.url, '--plan', plan['plan'], *member.identity_flags())
@@ -486,11 +686,21 @@ class ThreeMembersTest(TestCase):
         third.launch(*flags, '--backup-to=')
         leader.start(*flags)
         move = {'targetID': leader.call('maintenance/status', {})['header']['member_id']}
-        wait_until(lambda: third.wait_ready() and third.post('maintenance/transfer-leadership', move) and leader.is_leader(), c.logs)
+        wait_until(
+            lambda: (
+                third.wait_ready()
+                and third.post('maintenance/transfer-leadership', move)
+                and leader.is_leader()
+            ),
+            c.logs,
+        )
         behind.start(*flags)
         self.assertTrue(behind.wait_for_log('applied snapshot'))
         away.rename(c.target)
-        self.assertEqual(c.wait_until_archived(behind), c.restored_state('--backup', c.backups()[0], '--at', 'latest'))
+        self.assertEqual(
+            c.wait_until_archived(behind),
+            c.restored_state('--backup', c.backups()[0], '--at', 'latest'),
+        )
         self.assertEqual(len(c.backups()), 1)
 
     def test_a_member_that_fell_behind_reports_the_gap_and_makes_a_new_backup(self):
@@ -513,8 +723,14 @@ class ThreeMembersTest(TestCase):
         c.wait_for_backup(saver)
         self.assertIn('a new timeline begins', saver.log())
         self.assertEqual(c.save(saver, {'after': 'the gap'}), c.restored_state())
-        self.assertIn(f'the last state before that is revision {before[0]},', c.restore_error('--at', before[0] + 5))
-        self.assertIn('does not reach the backup', c.restore_error('--backup', c.backups()[0], '--at', 'latest'))
+        self.assertIn(
+            f'the last state before that is revision {before[0]},',
+            c.restore_error('--at', before[0] + 5),
+        )
+        self.assertIn(
+            'does not reach the backup',
+            c.restore_error('--backup', c.backups()[0], '--at', 'latest'),
+        )
 
 
 if __name__ == '__main__':

@@ -4,6 +4,7 @@ Each round sends SIGKILL to one of these: a member, all members, the backup leas
 server, or a restore. The newest backup must be valid while the members are still down. The drill then restores a
 random revision from the round and checks that its HashKV equals the hash that the cluster had at that revision.
 """
+
 import argparse
 import collections
 import concurrent.futures
@@ -37,15 +38,35 @@ class Load:
             return encode(f'k{rng.randrange(40):02}')
 
         def put(name):
-            return {'key': name, 'value': encode(rng.randbytes(rng.choice([1, 30, 2000])).hex()), 'lease': rng.choice([0, 0, 0, 1, 2])}
-        return rng.choice([('kv/put', put(key()))] * 5 + [
-            ('kv/deleterange', {'key': key(), 'range_end': rng.choice(['', key()])}),
-            ('kv/txn', {'compare': [{'key': key(), 'target': 'VERSION', 'result': 'GREATER', 'version': 1}],
-                        'success': [{'request_delete_range': {'key': key()}}, {'request_put': put(encode('t'))}],
-                        'failure': [{'request_put': put(key())}, {'request_put': put(encode('f'))}]}),
-            ('lease/grant', {'ID': rng.choice([1, 2]), 'TTL': 99999}), ('lease/revoke', {'ID': rng.choice([1, 2, 3])}),
-            ('auth/role/add', {'name': f'role{rng.randrange(9)}'}),
-            ('kv/compaction', {'revision': max(1, self.revision - rng.randrange(30))})])
+            return {
+                'key': name,
+                'value': encode(rng.randbytes(rng.choice([1, 30, 2000])).hex()),
+                'lease': rng.choice([0, 0, 0, 1, 2]),
+            }
+
+        return rng.choice(
+            [('kv/put', put(key()))] * 5
+            + [
+                ('kv/deleterange', {'key': key(), 'range_end': rng.choice(['', key()])}),
+                (
+                    'kv/txn',
+                    {
+                        'compare': [
+                            {'key': key(), 'target': 'VERSION', 'result': 'GREATER', 'version': 1}
+                        ],
+                        'success': [
+                            {'request_delete_range': {'key': key()}},
+                            {'request_put': put(encode('t'))},
+                        ],
+                        'failure': [{'request_put': put(key())}, {'request_put': put(encode('f'))}],
+                    },
+                ),
+                ('lease/grant', {'ID': rng.choice([1, 2]), 'TTL': 99999}),
+                ('lease/revoke', {'ID': rng.choice([1, 2, 3])}),
+                ('auth/role/add', {'name': f'role{rng.randrange(9)}'}),
+                ('kv/compaction', {'revision': max(1, self.revision - rng.randrange(30))}),
+            ]
+        )
 
     def observe(self):
         with contextlib.suppress(ConnectionError, http.client.HTTPException):
@@ -55,7 +76,9 @@ class Load:
         while not stop.wait(0.04):
             path, body = self.request()
             response = {}
-            with contextlib.suppress(ConnectionError, http.client.HTTPException):  # Requests may fail; the state is read anyway.
+            with contextlib.suppress(
+                ConnectionError, http.client.HTTPException
+            ):  # Requests may fail; the state is read anyway.
                 response = json.loads(self.rng.choice(self.cluster.members).post(path, body)[1])
             revision, compacted, digest = wait_until(self.observe, self.cluster.logs)
             assert self.hashes.setdefault((revision, compacted), digest) == digest
@@ -77,13 +100,17 @@ class Drill:
         reached, released = threading.Event(), threading.Event()
 
         def hold(request):
-            if re.search(pattern, f'{request.command} {request.path}') and next(skips, None) is None:
+            if (
+                re.search(pattern, f'{request.command} {request.path}')
+                and next(skips, None) is None
+            ):
                 self.link.heal()
                 if forward:
                     request.forward()
                 reached.set()
                 released.wait()
                 raise ConnectionError
+
         self.link.fault = hold
         wait_until(reached.is_set, self.c.logs)
         yield
@@ -107,7 +134,9 @@ class Drill:
         self.s3.start()
 
     def kill_restore(self):
-        with subprocess.Popen(self.c.command('drill', '--from', self.c.url, '--every=1ms'), stdout=subprocess.DEVNULL) as drill:
+        with subprocess.Popen(
+            self.c.command('drill', '--from', self.c.url, '--every=1ms'), stdout=subprocess.DEVNULL
+        ) as drill:
             wait_until(lambda: list(self.c.scratch.iterdir()), str)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 assert False, f'the drill ended with {drill.wait(self.rng.random() / 2)}'
@@ -116,7 +145,10 @@ class Drill:
 
     def wait_for_writes(self, loading):
         wanted = len(self.load.written) + 2
-        wait_until(lambda: len(self.load.written) >= wanted or (loading.done() and loading.result()), self.c.logs)
+        wait_until(
+            lambda: len(self.load.written) >= wanted or (loading.done() and loading.result()),
+            self.c.logs,
+        )
 
     def round(self, fault):
         c, load, stop = self.c, self.load, threading.Event()
@@ -132,7 +164,9 @@ class Drill:
             if len(dead) == 1 and self.rng.random() < 0.5:
                 wait_until(lambda: any(metric(member, 'on_duty') for member in c.running()), c.logs)
             for member in dead:
-                assert member.process.returncode == -9 and 'but the store has' not in member.log(), member.log()
+                assert (
+                    member.process.returncode == -9 and 'but the store has' not in member.log()
+                ), member.log()
                 member.launch()
             assert all(member.wait_ready() for member in dead), c.logs()
             self.wait_for_writes(loading)
@@ -142,34 +176,71 @@ class Drill:
         c.wait_until_archived(c.members[0])
         asked = self.rng.choice(load.written)
         revision, compacted, digest = c.restored_state('--at', asked)
-        assert (revision, digest) == (asked, load.hashes[asked, compacted]), (asked, revision, compacted, digest)
+        assert (revision, digest) == (asked, load.hashes[asked, compacted]), (
+            asked,
+            revision,
+            compacted,
+            digest,
+        )
         self.counts[fault.__name__] += 1
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument('bin_dir')
     parser.add_argument('--rounds', type=int, default=200)
     parser.add_argument('--seed', type=int, default=1)
-    parser.add_argument('--write-once', type=float, metavar='SECONDS', help='make each object immutable for this long')
+    parser.add_argument(
+        '--write-once',
+        type=float,
+        metavar='SECONDS',
+        help='make each object immutable for this long',
+    )
     o = parser.parse_args()
     ignore_cloud_settings()
     os.environ.update(KEYS)
     closing = contextlib.closing
     set_bin_dir(o.bin_dir)
-    with (BackupCluster(3) as c, closing(S3Server(c)) as s3,
-          closing(WriteOnceLink(s3, o.write_once) if o.write_once else FaultyLink(s3)) as link):
+    with (
+        BackupCluster(3) as c,
+        closing(S3Server(c)) as s3,
+        closing(WriteOnceLink(s3, o.write_once) if o.write_once else FaultyLink(s3)) as link,
+    ):
         s3.start()
-        c.configure(link.url, '--backup-every=1s', '--backup-log-every=200ms', '--backup-keep=10s 2m', '--backup-keep-log=2m',
-                    '--heartbeat-interval=50', '--election-timeout=500', access=('--backup-key-file', c.key_file))
+        c.configure(
+            link.url,
+            '--backup-every=1s',
+            '--backup-log-every=200ms',
+            '--backup-keep=10s 2m',
+            '--backup-keep-log=2m',
+            '--heartbeat-interval=50',
+            '--election-timeout=500',
+            access=('--backup-key-file', c.key_file),
+        )
         drill = Drill(c, s3, link, o.seed)
-        revision, compacted, drill.load.hashes[revision, compacted] = c.wait_until_archived(c.start()[0])
-        faults = [drill.kill_member, drill.kill_backup, drill.kill_target, drill.kill_cluster, drill.kill_restore]
+        revision, compacted, drill.load.hashes[revision, compacted] = c.wait_until_archived(
+            c.start()[0]
+        )
+        faults = [
+            drill.kill_member,
+            drill.kill_backup,
+            drill.kill_target,
+            drill.kill_cluster,
+            drill.kill_restore,
+        ]
         for number in range(o.rounds):
-            fault = faults[number] if number < len(faults) else drill.rng.choices(faults, [3, 3, 3, 1, 1])[0]
+            fault = (
+                faults[number]
+                if number < len(faults)
+                else drill.rng.choices(faults, [3, 3, 3, 1, 1])[0]
+            )
             print(f'round {number + 1}: {fault.__name__}', flush=True)
             drill.round(fault)
-        print(f'passed {o.rounds} rounds with seed {o.seed}, up to revision {drill.load.revision}: {dict(drill.counts)}')
+        print(
+            f'passed {o.rounds} rounds with seed {o.seed}, up to revision {drill.load.revision}: {dict(drill.counts)}'
+        )
         print(c.utl('snapshot', 'ls', '--backups', c.url))
 
 

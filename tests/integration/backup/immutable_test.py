@@ -2,6 +2,7 @@
 
 Tests backups to a bucket whose objects can be neither replaced nor deleted.
 """
+
 import contextlib
 import os
 import unittest.mock
@@ -15,7 +16,11 @@ STEPS = 'backup', 'log', 'prune'
 
 
 def failures(member):
-    return {step: count for step in STEPS if (count := metric(member, f'failures_total{{step="{step}"}}'))}
+    return {
+        step: count
+        for step in STEPS
+        if (count := metric(member, f'failures_total{{step="{step}"}}'))
+    }
 
 
 class ImmutableTest(S3TestCase):
@@ -33,7 +38,9 @@ class ImmutableTest(S3TestCase):
         first = c.start()[0]
         c.wait_until_archived(first)
         before = c.save(first, {'a': '1'})
-        holder = wait_until(lambda: next((m for m in c.members if metric(m, 'on_duty')), None), c.logs)
+        holder = wait_until(
+            lambda: next((m for m in c.members if metric(m, 'on_duty')), None), c.logs
+        )
         holder.kill()
         survivor = c.running()[0]
         after = c.save(survivor, {'b': '2', 'c': '3'})
@@ -46,8 +53,15 @@ class ImmutableTest(S3TestCase):
     def test_a_bucket_in_use_is_locked_and_retention_catches_up_without_a_failure(self):
         for refusal in (CLOUDFLARE, NO_REASON):
             with self.subTest(refusal):
-                c = self.backup_cluster(1, '--backup-every=300ms', '--backup-keep=1s', '--backup-keep-log=0', period=0, refusal=refusal)
-                m, = c.start()
+                c = self.backup_cluster(
+                    1,
+                    '--backup-every=300ms',
+                    '--backup-keep=1s',
+                    '--backup-keep-log=0',
+                    period=0,
+                    refusal=refusal,
+                )
+                (m,) = c.start()
                 c.wait_for_backup(m)
                 self.assertEqual(self.link.names('/lease/'), [])
                 self.link.period = float('inf')
@@ -63,14 +77,18 @@ class ImmutableTest(S3TestCase):
                 self.assertEqual(m.log().count('the backup target is immutable'), 1)
                 self.assertIn(refusal[1], m.log())
                 # Without a reason, a refused deletion is a failure until the first lease record exists.
-                self.assertLessEqual(failures(m).keys(), {'prune'} if refusal == NO_REASON else set())
+                self.assertLessEqual(
+                    failures(m).keys(), {'prune'} if refusal == NO_REASON else set()
+                )
                 m.stop()
 
     def test_the_drill_notices_writes_that_are_missing_from_the_end_of_the_archive(self):
         c = self.backup_cluster(1)
-        m, = c.start()
+        (m,) = c.start()
         c.wait_until_archived(m)
-        self.link.fault = lambda r: r.command == 'PUT' and '/log/' in r.path and r.read_body() and error(*NO_REASON)
+        self.link.fault = lambda r: (
+            r.command == 'PUT' and '/log/' in r.path and r.read_body() and error(*NO_REASON)
+        )
         m.put({'k': 'v'})
         wait_until(lambda: failures(m).get('log', 0) > 2, m.log)
         m.kill()
@@ -78,7 +96,7 @@ class ImmutableTest(S3TestCase):
 
     def test_a_cluster_that_kept_running_after_a_restore_is_not_taken_for_replaced(self):
         c = self.backup_cluster(1)
-        m, = c.start()
+        (m,) = c.start()
         c.wait_until_archived(m)
         with c.restored() as copy:
             copy.restart(*c.flags)
@@ -100,6 +118,7 @@ class ImmutableTest(S3TestCase):
                         answered.add(request.path)
                         request.forward()
                         raise ConnectionError
+
                 self.link.fault = lose_response
                 m.start()
                 c.wait_for_backup(m)
@@ -115,11 +134,17 @@ class ImmutableTest(S3TestCase):
             kind = request.path.rpartition('.')[2]
             if request.command == 'PUT' and kind in ('enc', 'log') and kind not in damaged:
                 damaged.add(kind)
-                self.assertEqual(self.s3.call('PUT', request.path.removeprefix('/bucket'), request.read_body()[:-1])[0], 200)
+                self.assertEqual(
+                    self.s3.call(
+                        'PUT', request.path.removeprefix('/bucket'), request.read_body()[:-1]
+                    )[0],
+                    200,
+                )
                 self.link.stored_at[request.path] = 0
                 return 200, b''
+
         self.link.fault = damage_first_of_each_kind
-        m, = c.start()
+        (m,) = c.start()
         c.wait_for_backup(m)
         m.put({'a': '1'})
         middle = state(m)

@@ -3,6 +3,7 @@
 Runs the static binaries in a root directory that has RHEL's settings, and no libraries but those in GLIBC_DIR. Each binary
 is alone in its directory. arm64 binaries run under qemu-user. The test needs root, so tools/dev suite runs it, not ctest.
 """
+
 import contextlib
 import functools
 import os
@@ -15,7 +16,17 @@ import subprocess
 import sys
 import unittest.mock
 
-from tests.harness import TIMEOUT_S, Cluster, TestCase, binary, check_output, main, run, self_signed_certificate, set_bin_dir
+from tests.harness import (
+    TIMEOUT_S,
+    Cluster,
+    TestCase,
+    binary,
+    check_output,
+    main,
+    run,
+    self_signed_certificate,
+    set_bin_dir,
+)
 from tests.harness.backups import BackupCluster
 from tests.harness.cluster import http_get, tls_context
 from tests.harness.dns import A, dns_server
@@ -35,7 +46,10 @@ class OtherHostTest(TestCase):
         self.host = self.enterContext(Cluster(0))
         self.root = self.host.work / 'root'
         shutil.copytree(GLIBC, self.root / 'lib64', symlinks=True)
-        self.write('etc/nsswitch.conf', 'passwd: sss files\ngroup: sss files\nservices: sss files\nhosts: myhostname files dns\n')
+        self.write(
+            'etc/nsswitch.conf',
+            'passwd: sss files\ngroup: sss files\nservices: sss files\nhosts: myhostname files dns\n',
+        )
         self.write('etc/resolv.conf', 'nameserver 127.0.0.1\nsearch cluster.test\n')
         self.write('etc/passwd', 'etcd:x:990:991::/:/sbin/nologin\n')
         # A program hangs if it tries to load one of these files.
@@ -56,11 +70,16 @@ class OtherHostTest(TestCase):
         self.arm64 = binary('mainstay').read_bytes()[18] == EM_AARCH64
         if self.arm64:
             shutil.copy(shutil.which('qemu-aarch64-static'), self.inside('qemu'))
-        mounts = ''.join(f'mount --mkdir --rbind {path} {self.root}{path}; ' for path in ('/proc', '/dev', self.c.work))
+        mounts = ''.join(
+            f'mount --mkdir --rbind {path} {self.root}{path}; '
+            for path in ('/proc', '/dev', self.c.work)
+        )
         for name in 'mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy':
             shutil.copy(binary(name), self.inside(f'opt/{name}/{name}'))
             script = f'{mounts}exec chroot {self.root} {QEMU * self.arm64} /opt/{name}/{name} "$@"'
-            (self.host.work / name).write_text(f'#!/bin/bash\nexec unshare --mount bash -ec \'{script}\' - "$@"\n')
+            (self.host.work / name).write_text(
+                f'#!/bin/bash\nexec unshare --mount bash -ec \'{script}\' - "$@"\n'
+            )
             (self.host.work / name).chmod(0o755)
         self.addCleanup(set_bin_dir, binary(''))
         set_bin_dir(self.host.work)
@@ -71,18 +90,35 @@ class OtherHostTest(TestCase):
     def issue(self, kind, name, *hosts):
         """Creates certificates with mainstayutl, and returns their directory."""
         directory = self.c.work / 'certs' / name
-        check_output('mainstayutl', 'cert', kind, name, *hosts, '--ca-dir', self.c.work / 'ca', '--out', directory)
+        check_output(
+            'mainstayutl',
+            'cert',
+            kind,
+            name,
+            *hosts,
+            '--ca-dir',
+            self.c.work / 'ca',
+            '--out',
+            directory,
+        )
         return directory
 
     def use_mutual_tls(self):
         """Makes the members know each other only by name. Returns the directory of a client's certificate."""
         for member, host in zip(self.c.members, HOSTS):
             listen = member.peer_url.replace('http:', 'https:')
-            member.flags += ['--certs-dir', self.issue('member', member.name, host), '--listen-peer-urls', listen]
+            member.flags += [
+                '--certs-dir',
+                self.issue('member', member.name, host),
+                '--listen-peer-urls',
+                listen,
+            ]
             member.peer_url = listen.replace('127.0.0.1', host)
         client = self.issue('client', 'root')
         for member in self.c.members:
-            member.tls = tls_context(client / 'ca.crt', client / 'client.crt', client / 'client.key')
+            member.tls = tls_context(
+                client / 'ca.crt', client / 'client.crt', client / 'client.key'
+            )
             member.tls.check_hostname = False  # The harness itself connects by address.
         return client
 
@@ -92,7 +128,11 @@ class OtherHostTest(TestCase):
         s3.start()
         certificate = self.public_certificate(HOSTS[3])
         shutil.copy(certificate, self.inside(RHEL_BUNDLE))
-        self.c.configure(self.enterContext(contextlib.closing(FaultyLink(s3, certificate))).url.replace('127.0.0.1', HOSTS[3]))
+        self.c.configure(
+            self.enterContext(contextlib.closing(FaultyLink(s3, certificate))).url.replace(
+                '127.0.0.1', HOSTS[3]
+            )
+        )
         self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
 
     def public_certificate(self, *hosts):
@@ -100,8 +140,13 @@ class OtherHostTest(TestCase):
 
     def ctl(self, host, *arguments, seconds=TIMEOUT_S):
         """Runs mainstayctl against the first member, and returns the CompletedProcess."""
-        return run('mainstayctl', f'--endpoints=https://{host}:{self.c.members[0].port}', f'--dial-timeout={seconds}s',
-                   f'--command-timeout={seconds}s', *arguments)
+        return run(
+            'mainstayctl',
+            f'--endpoints=https://{host}:{self.c.members[0].port}',
+            f'--dial-timeout={seconds}s',
+            f'--command-timeout={seconds}s',
+            *arguments,
+        )
 
     def back_up_and_restore(self):
         client = self.use_mutual_tls()
@@ -114,17 +159,25 @@ class OtherHostTest(TestCase):
         for member in self.c.members:
             self.assertEqual(member.stop(), -signal.SIGTERM, member.log())
             shutil.rmtree(member.dir)
-        plan = re.search(r'--plan (\S+)', self.c.utl('restore', '--from', self.c.url, '--dry-run', *leader.identity_flags()))[1]
+        plan = re.search(
+            r'--plan (\S+)',
+            self.c.utl('restore', '--from', self.c.url, '--dry-run', *leader.identity_flags()),
+        )[1]
         for member in self.c.members:
             self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
         for member in self.c.start():
             self.assertEqual(member.contents(), written)
         done = self.ctl(HOSTS[0], '--certs-dir', client, 'get', 'after')
         self.assertEqual(done.stdout, 'after\nthe backup\n', done.stderr)
-        self.assertIn('certificate', self.ctl(HOSTS[0], '--cacert', client / 'ca.crt', 'get', 'after', seconds=5).stderr)
+        self.assertIn(
+            'certificate',
+            self.ctl(HOSTS[0], '--cacert', client / 'ca.crt', 'get', 'after', seconds=5).stderr,
+        )
 
     def test_a_cluster_with_names_from_dns_is_backed_up_and_restored(self):
-        self.enterContext(dns_server([(host, A, socket.inet_aton('127.0.0.1')) for host in HOSTS], port=53))
+        self.enterContext(
+            dns_server([(host, A, socket.inet_aton('127.0.0.1')) for host in HOSTS], port=53)
+        )
         self.back_up_and_restore()
 
     def test_a_cluster_with_names_from_the_hosts_file_is_backed_up_and_restored(self):
@@ -140,10 +193,17 @@ class OtherHostTest(TestCase):
         member, certificate = self.single_member(), self.public_certificate()
         member.tls = tls_context(certificate)
         member.start('--cert-file', certificate, '--key-file', certificate)
-        self.assertIn('unknown authority', self.ctl('127.0.0.1', 'put', 'key', 'value', seconds=5).stderr)
+        self.assertIn(
+            'unknown authority', self.ctl('127.0.0.1', 'put', 'key', 'value', seconds=5).stderr
+        )
         done = self.ctl('127.0.0.1', '--insecure-skip-tls-verify', 'put', 'key', 'value')
         self.assertEqual(done.stdout, 'OK\n', done.stderr)
-        for bundle in RHEL_BUNDLE, 'etc/ssl/ca-bundle.pem', 'etc/ssl/cert.pem', 'etc/ssl/certs/ca-certificates.crt':
+        for bundle in (
+            RHEL_BUNDLE,
+            'etc/ssl/ca-bundle.pem',
+            'etc/ssl/cert.pem',
+            'etc/ssl/certs/ca-certificates.crt',
+        ):
             shutil.copy(certificate, self.inside(bundle))
             done = self.ctl('127.0.0.1', 'put', 'key', 'value')
             self.assertEqual(done.stdout, 'OK\n', bundle + done.stderr)
@@ -168,7 +228,10 @@ class OtherHostTest(TestCase):
         home.mkdir()
         os.chown(home, 990, 0)
         self.c.work.chmod(0o755)
-        self.assertIn('owned by etcd', self.c.utl('restore', '--from', self.c.url, '--data-dir', home / 'data'))
+        self.assertIn(
+            'owned by etcd',
+            self.c.utl('restore', '--from', self.c.url, '--data-dir', home / 'data'),
+        )
         self.assertEqual((home / 'data/member').stat().st_gid, 991)
 
     def test_the_programs_need_no_file_of_the_host(self):
@@ -177,23 +240,37 @@ class OtherHostTest(TestCase):
         member, port = self.single_member(), self.c.reserve_port()
         member.start()
         self.assertEqual(member.ctl('put', 'key', 'value'), 'OK\n')
-        proxy = self.c.spawn('mainstay-proxy', 'grpc-proxy', 'start', f'--endpoints={member.address}', f'--listen-addr=127.0.0.1:{port}')
+        proxy = self.c.spawn(
+            'mainstay-proxy',
+            'grpc-proxy',
+            'start',
+            f'--endpoints={member.address}',
+            f'--listen-addr=127.0.0.1:{port}',
+        )
 
         def is_healthy():
             with contextlib.suppress(ConnectionRefusedError):
                 return http_get(port, '/health')[0] == 200
+
         wait_until(is_healthy, proxy.log)
 
     def test_jemalloc_has_our_settings_and_supports_the_largest_pages(self):
         member = self.single_member()
         member.start()
         process = pathlib.Path(f'/proc/{member.process.pid}')
-        wait_until(lambda: b'jemalloc_bg_thd' in subprocess.check_output(['ps', '-Lp', process.name]), member.log)
+        wait_until(
+            lambda: b'jemalloc_bg_thd' in subprocess.check_output(['ps', '-Lp', process.name]),
+            member.log,
+        )
         if not self.arm64:  # qemu itself has writable code.
             self.assertNotIn(' rwxp ', (process / 'maps').read_text())
-        report = run('mainstay', '--version', env=os.environ | {'MALLOC_CONF': 'stats_print:true'}).stderr
+        report = run(
+            'mainstay', '--version', env=os.environ | {'MALLOC_CONF': 'stats_print:true'}
+        ).stderr
         self.assertIn('opt.tcache_max: 4096', report)
-        self.assertEqual(int(re.search(r'Page size: (\d+)', report)[1]), 65536 if self.arm64 else 4096)
+        self.assertEqual(
+            int(re.search(r'Page size: (\d+)', report)[1]), 65536 if self.arm64 else 4096
+        )
 
 
 if __name__ == '__main__':
@@ -202,7 +279,11 @@ if __name__ == '__main__':
     if 'IN_OWN_NETWORK' not in os.environ:  # The DNS server needs port 53.
         os.execvp('unshare', ['unshare', '--net', 'env', 'IN_OWN_NETWORK=1', *sys.orig_argv])
     subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
-    for variable in 'SSL_CERT_FILE', 'SSL_CERT_DIR', 'OPENSSL_CONF':  # They name files outside the root directory.
+    for variable in (
+        'SSL_CERT_FILE',
+        'SSL_CERT_DIR',
+        'OPENSSL_CONF',
+    ):  # They name files outside the root directory.
         os.environ.pop(variable, None)
     GLIBC = pathlib.Path(sys.argv.pop(2))
     main()

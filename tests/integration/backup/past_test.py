@@ -1,4 +1,5 @@
 """Tests that `history`, `get --at` and `undelete` continue in the backups, and how they find them."""
+
 import contextlib
 import glob
 import json
@@ -16,15 +17,30 @@ WEB = '/registry/deployments/shop/web'
 
 
 def stored(kind, manager, spec, status=0, **metadata):
-    managed = [{'manager': manager, 'operation': 'Update', 'time': '2026-01-01T00:00:00Z', 'fieldsV1': {'f:spec': {}}}]
-    return json.dumps({'apiVersion': 'v1', 'kind': kind, 'metadata': {'uid': 'u', 'managedFields': managed, **metadata},
-                       'spec': spec, 'status': {'ready': status}}, separators=(',', ':'))
+    managed = [
+        {
+            'manager': manager,
+            'operation': 'Update',
+            'time': '2026-01-01T00:00:00Z',
+            'fieldsV1': {'f:spec': {}},
+        }
+    ]
+    return json.dumps(
+        {
+            'apiVersion': 'v1',
+            'kind': kind,
+            'metadata': {'uid': 'u', 'managedFields': managed, **metadata},
+            'spec': spec,
+            'status': {'ready': status},
+        },
+        separators=(',', ':'),
+    )
 
 
 class PastTest(TestCase):
     def setUp(self):
         self.c = self.enterContext(BackupCluster(1))
-        self.m, = self.c.members
+        (self.m,) = self.c.members
 
     def start(self, *flags):
         self.m.start(*flags)
@@ -38,13 +54,19 @@ class PastTest(TestCase):
         self.m.ctl('backup', 'now')
 
     def ctl(self, *arguments, code=0, **variables):
-        done = self.m.try_ctl(*arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables)
+        done = self.m.try_ctl(
+            *arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables
+        )
         self.assertEqual((done.returncode, list(self.c.scratch.iterdir())), (code, []), done)
         return done
 
     def history(self, *arguments):
-        listed = json.loads(self.ctl('history', '-w', 'json', f'--search-for={TIMEOUT_S}s', *arguments).stdout)
-        return [{**row, 'read_revision': 0} for row in listed.get('revisions', [])], ' '.join(listed.get('notes', []))
+        listed = json.loads(
+            self.ctl('history', '-w', 'json', f'--search-for={TIMEOUT_S}s', *arguments).stdout
+        )
+        return [{**row, 'read_revision': 0} for row in listed.get('revisions', [])], ' '.join(
+            listed.get('notes', [])
+        )
 
     def test_a_compaction_at_any_revision_changes_no_answer(self):
         self.start('--backup-key-file', os.path.relpath(self.c.key_file))
@@ -53,57 +75,103 @@ class PastTest(TestCase):
         self.m.put({WEB: 'two'})
         self.back_up()
         self.m.ctl('del', '--prefix', '')
-        self.assertIn('revision 5 for 1 of 2 keys: mainstayctl undelete other', self.ctl('history', 'other').stdout)
+        self.assertIn(
+            'revision 5 for 1 of 2 keys: mainstayctl undelete other',
+            self.ctl('history', 'other').stdout,
+        )
         self.m.put({WEB: 'three'})
         self.m.put({WEB: 'four'})
 
         def answers():
-            return (self.history(WEB), self.history('-n', 'shop', '--since', then, '--diff'),
-                    self.ctl('get', '--prefix', '', '--order=DESCEND', '--at', then).stdout)
+            return (
+                self.history(WEB),
+                self.history('-n', 'shop', '--since', then, '--diff'),
+                self.ctl('get', '--prefix', '', '--order=DESCEND', '--at', then).stdout,
+            )
+
         expected = answers()
-        self.assertEqual([[row['revision'] for row in rows] for rows, _ in expected[:2]], [[7, 6, 5, 4, 2], [7, 6, 5, 4]])
+        self.assertEqual(
+            [[row['revision'] for row in rows] for rows, _ in expected[:2]],
+            [[7, 6, 5, 4, 2], [7, 6, 5, 4]],
+        )
         for revision in range(3, 8):
             self.m.call('kv/compaction', {'revision': revision})
             self.assertEqual(answers(), expected, revision)
-        self.assertEqual(self.history(WEB, '--limit=2'), (expected[0][0][:2], 'There are older revisions. Add --until=5 to list them.'))
+        self.assertEqual(
+            self.history(WEB, '--limit=2'),
+            (expected[0][0][:2], 'There are older revisions. Add --until=5 to list them.'),
+        )
         self.assertEqual(self.history(WEB, '--until=5')[0], expected[0][0][2:])
         self.assertIn('Add --until=4 to go on', self.history(WEB, '--search-for=1ns')[1])
-        self.assertEqual(self.history('deploy/web', '-n', 'shop', '--since', then)[0], expected[0][0][:4])
+        self.assertEqual(
+            self.history('deploy/web', '-n', 'shop', '--since', then)[0], expected[0][0][:4]
+        )
         self.assertIn('-one\n+four\n', self.ctl('history', WEB, '--since', then).stdout)
 
         for segment in self.c.target.glob('*/log/*'):
             segment.write_bytes(b'damaged')
         rows, notes = self.history(WEB)
-        self.assertEqual([(row['revision'], 'time_ms' in row) for row in rows], [(7, True), (4, False), (2, False)])
+        self.assertEqual(
+            [(row['revision'], 'time_ms' in row) for row in rows],
+            [(7, True), (4, False), (2, False)],
+        )
         self.assertIn('lacks revisions 5 to 7', notes)
         self.assertEqual((done := self.ctl('get', WEB, '--at=6', code=1)).stdout, '')
         self.assertNotIn('--revision', done.stderr)
         for flags in (), ('--from=file:///missing',):
-            self.assertIn('is incomplete', self.ctl('history', '-n', 'shop', '--since=4', *flags, code=1).stdout)
+            self.assertIn(
+                'is incomplete',
+                self.ctl('history', '-n', 'shop', '--since=4', *flags, code=1).stdout,
+            )
 
     def test_what_a_person_may_have_done_is_listed(self):
         self.start()
         for manager in 'kube-controller-manager', 'k9s':
-            self.m.put({'/registry/pods/shop/p': stored('Pod', manager, {'image': manager}, ownerReferences=[{'uid': 'r'}])})
+            self.m.put(
+                {
+                    '/registry/pods/shop/p': stored(
+                        'Pod', manager, {'image': manager}, ownerReferences=[{'uid': 'r'}]
+                    )
+                }
+            )
         self.m.ctl('del', '/registry/pods/shop/p')
         self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [4, 3])
         self.assertIn('shopp does not exist', self.ctl('history', '-n', 'shopp', code=1).stderr)
         self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
-        self.assertEqual(self.ctl('history', '-n', 'shop', '--since=5').stdout, 'No change was found.\n')
+        self.assertEqual(
+            self.ctl('history', '-n', 'shop', '--since=5').stdout, 'No change was found.\n'
+        )
 
     def test_an_edit_is_found_in_any_namespace_after_a_rollout(self):
         self.start()
         key = '/registry/configmaps/shop/settings'
-        self.m.put({'/registry/namespaces/default': stored('Namespace', 'helm', {}), key: stored('ConfigMap', 'helm', {'mode': 'good'})})
+        self.m.put(
+            {
+                '/registry/namespaces/default': stored('Namespace', 'helm', {}),
+                key: stored('ConfigMap', 'helm', {'mode': 'good'}),
+            }
+        )
         self.m.put({key: stored('ConfigMap', 'kubectl', {'mode': 'bad'})})
         for n in range(200):
-            self.m.put({f'/registry/pods/shop/{n}': stored('Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}])})
+            self.m.put(
+                {
+                    f'/registry/pods/shop/{n}': stored(
+                        'Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}]
+                    )
+                }
+            )
         self.m.ctl('del', '--prefix', '/registry/pods/')
         for flags in ('-n', 'shop'), ('-A',), ('--since=1d',), ('--since', '5m ago'), ():
-            self.assertRegex(listed := self.ctl('history', *flags).stdout, '(.* deleted\n){3}4 .* good -> bad')
-        self.assertIn('-n default does not exist', self.ctl('history', 'cm/settings', code=1).stderr)
+            self.assertRegex(
+                listed := self.ctl('history', *flags).stdout, '(.* deleted\n){3}4 .* good -> bad'
+            )
+        self.assertIn(
+            '-n default does not exist', self.ctl('history', 'cm/settings', code=1).stderr
+        )
         self.assertRegex(self.ctl('revert', key, '--to=4', '-y', code=1).stderr, r'--at\s3')
-        self.assertIn('the same flag', self.ctl('revert', key, '--revision=3', '--at=2', '-y', code=1).stderr)
+        self.assertIn(
+            'the same flag', self.ctl('revert', key, '--revision=3', '--at=2', '-y', code=1).stderr
+        )
         self.ctl(*listed.partition('mainstayctl')[2].split(), '-y')
         self.assertIn('good', self.m.ctl('get', key))
 
@@ -112,19 +180,35 @@ class PastTest(TestCase):
         for n, manager in enumerate(['helm', 'kubectl'] + ['kube-controller-manager'] * 120):
             self.m.put({WEB: stored('Deployment', manager, {'replicas': n})})
         for n in range(2):  # `revert` refuses this kind.
-            self.m.put({f'/registry/kubeovn.io/ips/{"x" * 60}': stored('IP', 'ovn', {'n': n}).replace('"v1"', '"kubeovn.io/v1"')})
-        self.assertRegex(self.ctl('history').stdout, '(?s)-w table.*busy keys.*revision 3 and all later changes: .* deploy/web')
+            self.m.put(
+                {
+                    f'/registry/kubeovn.io/ips/{"x" * 60}': stored('IP', 'ovn', {'n': n}).replace(
+                        '"v1"', '"kubeovn.io/v1"'
+                    )
+                }
+            )
+        self.assertRegex(
+            self.ctl('history').stdout,
+            '(?s)-w table.*busy keys.*revision 3 and all later changes: .* deploy/web',
+        )
         self.assertIn('x' * 60, self.ctl('history', '-w=table').stdout)
-        self.assertEqual([len(self.history('--limit=200', *flags)[0]) for flags in ((), ('--all',))], [14, 124])
+        self.assertEqual(
+            [len(self.history('--limit=200', *flags)[0]) for flags in ((), ('--all',))], [14, 124]
+        )
         self.m.put({WEB: 'edited'})
         self.compact()
         self.assertNotIn('To undo', self.ctl('history', WEB, '--search-for=0').stdout)
 
     def test_removed_addresses_are_listed_only_if_no_controller_manages_them(self):
         self.start()
-        for resource, manager in ('services/endpoints', 'kubectl'), *((r, 'k3s') for r in ('services/endpoints', 'endpointslices')):
+        for resource, manager in (
+            ('services/endpoints', 'kubectl'),
+            *((r, 'k3s') for r in ('services/endpoints', 'endpointslices')),
+        ):
             for spec in {'a': 1, 'b': 2}, {'a': 1}:
-                self.m.put({f'/registry/{resource}/shop/{manager}': stored('Endpoints', manager, spec)})
+                self.m.put(
+                    {f'/registry/{resource}/shop/{manager}': stored('Endpoints', manager, spec)}
+                )
         self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [3, 2])
 
     def test_the_suggested_command_reaches_the_same_cluster_and_shows_no_password(self):
@@ -133,26 +217,47 @@ class PastTest(TestCase):
             self.m.put({'k': value})
         self.compact()
         enable_auth(self.m)
-        flags = '--user=root:hunter2', f'--from={self.c.url}', f'--backup-key-file={self.c.key_file}'
+        flags = (
+            '--user=root:hunter2',
+            f'--from={self.c.url}',
+            f'--backup-key-file={self.c.key_file}',
+        )
         variables = {'ETCDCTL_INSECURE_DISCOVERY': 'false'}  # The same flag would conflict with it.
         for undo in 'revert', 'undelete':
-            suggested = self.ctl('history', 'k', *flags, **variables).stdout.partition('mainstayctl')[2]
+            suggested = self.ctl('history', 'k', *flags, **variables).stdout.partition(
+                'mainstayctl'
+            )[2]
             self.assertRegex(suggested, f'^ {undo} k .*--user=root ')
-            done = run('mainstayctl', *suggested.split(), '--yes', '--password=hunter2', f'--command-timeout={TIMEOUT_S}s',
-                       f'--dial-timeout={TIMEOUT_S}s', env=os.environ | {'TMPDIR': str(self.c.work)} | variables)
+            done = run(
+                'mainstayctl',
+                *suggested.split(),
+                '--yes',
+                '--password=hunter2',
+                f'--command-timeout={TIMEOUT_S}s',
+                f'--dial-timeout={TIMEOUT_S}s',
+                env=os.environ | {'TMPDIR': str(self.c.work)} | variables,
+            )
             self.assertEqual(self.m.ctl('del', 'k', '--prev-kv', flags[0]), '1\nk\ngood\n', done)
 
     def test_a_secret_inside_a_string_is_hidden(self):
         self.start()
         manifest = json.dumps({'kind': 'Secret', 'data': {'p': 'hunter'}})
-        spec = {'yaml': 'kind: Secret\nstringData:\n  p: hunter\n', 'quoted': json.dumps(manifest), 'to': 'kind: Secret\nmetadata: shown'}
-        self.m.put({WEB: stored('Widget', 'kapp', spec, annotations={'kapp.k14s.io/original': manifest})})
+        spec = {
+            'yaml': 'kind: Secret\nstringData:\n  p: hunter\n',
+            'quoted': json.dumps(manifest),
+            'to': 'kind: Secret\nmetadata: shown',
+        }
+        self.m.put(
+            {WEB: stored('Widget', 'kapp', spec, annotations={'kapp.k14s.io/original': manifest})}
+        )
         self.assertNotIn('hunter', diff := self.ctl('history', WEB, '--diff').stdout)
         self.assertIn('shown', diff)
 
     def test_the_listed_time_of_a_write_selects_that_write(self):
         self.start()
-        self.m.restart('--backup-to=')  # A segment that began during the write would give it a later time.
+        self.m.restart(
+            '--backup-to='
+        )  # A segment that began during the write would give it a later time.
         self.m.put({'k': 'one'})
         listed = self.ctl('history', 'k').stdout.splitlines()[-1].split()[1]
         self.m.put({'k': 'two'})
@@ -168,30 +273,51 @@ class PastTest(TestCase):
         then = moment()
         self.m.put({WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'})})
         self.compact()
-        self.m.put({'/registry/example.com/widgets/shop/w\x1b': stored('Widget', 'argo', {}),
-                    '/registry/pods/shop/p': stored('Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}]),
-                    '/registry/events/shop/e': 'e', '/registry/leases/shop/l': 'l', '/registry/secrets/shops/s': 's',
-                    WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'}, status=1)})
+        self.m.put(
+            {
+                '/registry/example.com/widgets/shop/w\x1b': stored('Widget', 'argo', {}),
+                '/registry/pods/shop/p': stored(
+                    'Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}]
+                ),
+                '/registry/events/shop/e': 'e',
+                '/registry/leases/shop/l': 'l',
+                '/registry/secrets/shops/s': 's',
+                WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'}, status=1),
+            }
+        )
         self.compact()
         done = self.ctl('history', '-n', 'shop', '--since', then)
-        self.assertRegex(done.stdout, r'^REVISION.*\n4 .* widgets.example.com/w\\x1b +argo +created\n'
-                         r'3 .* deploy/web +kubectl-set +image: web:1 -> web:2\n\n'
-                         r'Hidden without --all: controlled pods, events, leases, status updates.\n'
-                         r'To undo revision 3: mainstayctl revert deploy/web -n shop --at 2 --endpoints=\S+\n$')
+        self.assertRegex(
+            done.stdout,
+            r'^REVISION.*\n4 .* widgets.example.com/w\\x1b +argo +created\n'
+            r'3 .* deploy/web +kubectl-set +image: web:1 -> web:2\n\n'
+            r'Hidden without --all: controlled pods, events, leases, status updates.\n'
+            r'To undo revision 3: mainstayctl revert deploy/web -n shop --at 2 --endpoints=\S+\n$',
+        )
         self.assertIn('Reading the backup of ', done.stderr)
         self.assertEqual(len(self.history('-n', 'shop', '--since', then, '--all')[0]), 6)
         diff = self.ctl('history', 'deploy/web', '-n', 'shop', '--diff')
         self.assertIn('revert deploy/web -n shop --at 2', diff.stderr)
-        self.assertRegex(diff.stdout, r'^--- revision 2\n\+\+\+ revision 3 .* kubectl-set\n.*\n-.*web:1\n\+.*web:2\n$')
+        self.assertRegex(
+            diff.stdout,
+            r'^--- revision 2\n\+\+\+ revision 3 .* kubectl-set\n.*\n-.*web:1\n\+.*web:2\n$',
+        )
         self.assertIn('web:1', self.ctl('get', 'deploy/web', '-n', 'shop', '--at', then).stdout)
         self.assertIn('needs --at', self.ctl('get', 'deploy/web', '-n', 'shop', code=128).stderr)
-        self.assertIn('revision 3 and all later changes:', self.ctl('history', 'deploy/web', '-n', 'shop', '--until=3').stdout)
+        self.assertIn(
+            'revision 3 and all later changes:',
+            self.ctl('history', 'deploy/web', '-n', 'shop', '--until=3').stdout,
+        )
         for phase in 'pending', 'deployed':
             self.m.put({'/registry/secrets/shop/sh.helm.release.v1.web.v2': phase})
-        self.assertIn('revert deploy/web', self.ctl('history', '-n', 'shop', '--since', then).stdout)
+        self.assertIn(
+            'revert deploy/web', self.ctl('history', '-n', 'shop', '--since', then).stdout
+        )
         self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
         self.m.ctl('del', WEB)
-        self.assertIn(f'restore  {WEB}', self.ctl('undelete', 'deploy/web', '-n', 'shop', '--dry-run').stdout)
+        self.assertIn(
+            f'restore  {WEB}', self.ctl('undelete', 'deploy/web', '-n', 'shop', '--dry-run').stdout
+        )
 
     def test_the_lineage_before_a_restore_is_read_only_on_request(self):
         self.start()
@@ -199,7 +325,7 @@ class PastTest(TestCase):
         then = moment()
         self.c.save(self.m, {'k': 'last'})
         self.m.stop()
-        parent, = self.c.lineages()
+        (parent,) = self.c.lineages()
         self.m.dir = self.c.work / 'restored'
         self.c.utl('restore', '--from', self.c.url, '--at=latest', *self.m.identity_flags())
         self.start()
@@ -207,7 +333,9 @@ class PastTest(TestCase):
         self.assertIn(f'--lineage {parent}', self.ctl('get', 'k', '--at', then, code=1).stderr)
         self.assertIn(f'--lineage {parent}', self.history('k')[1])
         self.assertEqual(self.ctl('get', 'k', '--at', then, '--lineage', parent).stdout, 'k\nold\n')
-        self.assertEqual([row['revision'] for row in self.history('k', '--lineage', parent)[0]], [3, 2])
+        self.assertEqual(
+            [row['revision'] for row in self.history('k', '--lineage', parent)[0]], [3, 2]
+        )
 
     def test_only_a_local_member_chooses_where_credentials_go(self):
         s3 = self.enterContext(contextlib.closing(S3Server(self.c)))
@@ -221,17 +349,27 @@ class PastTest(TestCase):
         self.compact()
         seen = []
         link.fault = lambda request: seen.append(str(request.headers))
-        self.assertEqual(self.ctl('get', 'k', '--at=2', AWS_ACCESS_KEY_ID='PRIVATE', AWS_SECRET_ACCESS_KEY='x').stdout, 'k\nold\n')
+        self.assertEqual(
+            self.ctl(
+                'get', 'k', '--at=2', AWS_ACCESS_KEY_ID='PRIVATE', AWS_SECRET_ACCESS_KEY='x'
+            ).stdout,
+            'k\nold\n',
+        )
         own = self.c.work / 'own'
         own.write_text('aws_access_key_id = PRIVATE\naws_secret_access_key = x\n')
         for command in (('get', 'k', '--at=2'), ('undelete', 'k', '--dry-run')):
-            self.assertRegex(self.ctl(*command, '--backup-credentials-file', own, code=1).stderr, r'confirm\s+their\s+location')
+            self.assertRegex(
+                self.ctl(*command, '--backup-credentials-file', own, code=1).stderr,
+                r'confirm\s+their\s+location',
+            )
         self.assertNotIn('PRIVATE', ''.join(seen))
 
         # A killed command leaves no decrypted data behind.
         resume = threading.Event()
         self.addCleanup(resume.set)
-        link.fault = lambda request: any(self.c.scratch.glob('*/backup.store')) and not resume.wait(TIMEOUT_S)
+        link.fault = lambda request: (
+            any(self.c.scratch.glob('*/backup.store')) and not resume.wait(TIMEOUT_S)
+        )
         command = self.m.spawn_ctl('get', 'k', '--at=2', '--scratch-dir', self.c.scratch)
         wait_until(lambda: any(self.c.scratch.glob('*/backup.store')))
         command.process.send_signal(signal.SIGKILL)
@@ -242,11 +380,21 @@ class PastTest(TestCase):
         self.m.put({'k': 'old'})
         self.m.ctl('del', 'k')
         self.compact()
-        remote = ('--backup-credentials-file=', '--backup-key-file', self.c.key_file)  # The first flag rules out the local member.
-        self.assertIn('or give --backup-key-file', self.ctl('get', 'k', '--at=2', remote[0], code=1).stderr)
+        remote = (
+            '--backup-credentials-file=',
+            '--backup-key-file',
+            self.c.key_file,
+        )  # The first flag rules out the local member.
+        self.assertIn(
+            'or give --backup-key-file', self.ctl('get', 'k', '--at=2', remote[0], code=1).stderr
+        )
         self.assertEqual(self.ctl('get', 'k', '--at=2', *remote).stdout, 'k\nold\n')
-        self.assertIn(f'--from={self.c.url}', self.ctl('undelete', 'k', '--yes', *remote, code=1).stderr)
-        self.assertIn('--scratch-dir', self.ctl('get', 'k', '--at=2', TMPDIR='/missing', code=1).stderr)
+        self.assertIn(
+            f'--from={self.c.url}', self.ctl('undelete', 'k', '--yes', *remote, code=1).stderr
+        )
+        self.assertIn(
+            '--scratch-dir', self.ctl('get', 'k', '--at=2', TMPDIR='/missing', code=1).stderr
+        )
         self.ctl('get', 'k', '--at=3', TMPDIR='/missing')
         self.m.ctl('user', 'add', 'app:secret')
         enable_auth(self.m)
@@ -256,33 +404,60 @@ class PastTest(TestCase):
     @unittest.skipUnless(os.geteuid() == 0, 'only root can start a member as another user')
     def test_root_reads_a_key_only_with_the_rights_of_the_member(self):
         wrapper = self.c.work / 'mainstay'
-        wrapper.write_text(f'#!/bin/sh\nexec setpriv --reuid=65534 --regid=65534 --groups=7 /proc/self/fd/9 "$@" 9<"{self.m.binary}"\n')
+        wrapper.write_text(
+            f'#!/bin/sh\nexec setpriv --reuid=65534 --regid=65534 --groups=7 /proc/self/fd/9 "$@" 9<"{self.m.binary}"\n'
+        )
         for path in (wrapper, self.c.work, self.c.target):
             path.chmod(0o777)
         os.chown(self.c.key_file, 0, 7)
         self.c.key_file.chmod(0o640)
         # This stands for a set-user-ID program that inherits the note. It starts first, so that it is found first.
-        holder = self.enterContext(subprocess.Popen(['sh', '-c', 'read note && exec 7<$note && echo && read end'], text=True,
-                                                    stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        holder = self.enterContext(
+            subprocess.Popen(
+                ['sh', '-c', 'read note && exec 7<$note && echo && read end'],
+                text=True,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+            )
+        )
         self.m.binary = wrapper
         self.start('--backup-key-file', self.c.key_file)
         self.m.put({'k': 'old', 'other': ''})
         self.compact()
 
         def get():  # Unlike run(), this keeps all of root's capabilities.
-            return subprocess.run([binary('mainstayctl'), '--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s',
-                                   'get', 'k', '--at=2'], capture_output=True, text=True, timeout=TIMEOUT_S)
+            return subprocess.run(
+                [
+                    binary('mainstayctl'),
+                    '--endpoints',
+                    self.m.address,
+                    f'--command-timeout={TIMEOUT_S}s',
+                    'get',
+                    'k',
+                    '--at=2',
+                ],
+                capture_output=True,
+                text=True,
+                timeout=TIMEOUT_S,
+            )
+
         if not os.path.exists(f'/proc/{self.m.process.pid}/root'):
             self.skipTest('root lacks CAP_SYS_PTRACE')
         self.assertEqual((done := get()).stdout, 'k\nold\n', done)
-        note, = (path for path in glob.glob(f'/proc/{self.m.process.pid}/fd/*') if 'backup-settings' in os.path.realpath(path))
+        (note,) = (
+            path
+            for path in glob.glob(f'/proc/{self.m.process.pid}/fd/*')
+            if 'backup-settings' in os.path.realpath(path)
+        )
         print(note, file=holder.stdin, flush=True)
         self.assertEqual(holder.stdout.readline(), '\n')
         for segment in self.c.target.glob('*/log/*'):
             segment.chmod(0)
         self.assertIn('permission denied', get().stderr.lower())
         os.chown(self.c.key_file, 0, 0)
-        self.assertIn(f"open the member's {self.c.key_file}: permission denied", get().stderr.lower())
+        self.assertIn(
+            f"open the member's {self.c.key_file}: permission denied", get().stderr.lower()
+        )
 
 
 if __name__ == '__main__':

@@ -2,6 +2,7 @@
 
 mainstayutl takes its settings from the server's variables, and restores all members of a cluster to the same state.
 """
+
 import datetime
 import json
 import os
@@ -23,7 +24,10 @@ class RestoreTestCase(TestCase):
     def setUp(self):
         self.c = self.enterContext(BackupCluster(self.size, encrypted=True))
         self.m = self.c.members[0]
-        self.variables = {'MAINSTAY_BACKUP_TO': self.c.url, 'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file)}
+        self.variables = {
+            'MAINSTAY_BACKUP_TO': self.c.url,
+            'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file),
+        }
         self.c.wait_until_archived(self.c.start()[0])
 
     def save(self, pairs):
@@ -31,7 +35,11 @@ class RestoreTestCase(TestCase):
 
     def attempt(self, *arguments, **variables):
         """Runs mainstayutl with the backup settings in its environment instead of its flags."""
-        kept = {name: value for name, value in os.environ.items() if name == 'PATH' or name.endswith('SAN_OPTIONS')}
+        kept = {
+            name: value
+            for name, value in os.environ.items()
+            if name == 'PATH' or name.endswith('SAN_OPTIONS')
+        }
         environment = {**kept, 'TMPDIR': str(self.c.scratch), **self.variables, **variables}
         return run('mainstayutl', *arguments, env=environment, cwd=self.c.work)
 
@@ -62,7 +70,9 @@ class RestoreTestCase(TestCase):
     def env_file(self, member, *lines):
         """Writes the member's settings to NAME.env, and returns the path."""
         path = self.c.work / f'{member.name}.env'
-        path.write_text('\n'.join([f'ETCD_NAME={member.name}', f'ETCD_DATA_DIR={member.dir}', *lines]))
+        path.write_text(
+            '\n'.join([f'ETCD_NAME={member.name}', f'ETCD_DATA_DIR={member.dir}', *lines])
+        )
         return path
 
 
@@ -76,11 +86,27 @@ class SourceTest(RestoreTestCase):
         self.assertIn('added', self.utl('snapshot', 'diff', '--at=1'))
         self.assertIn('Unpacked revision 2', self.utl('snapshot', 'unpack', 'db'))
         self.utl('drill')
-        self.utl('drill', '--from', c.url, *c.access, MAINSTAY_BACKUP_TO='file:///missing', MAINSTAY_BACKUP_KEY_FILE='/missing')
+        self.utl(
+            'drill',
+            '--from',
+            c.url,
+            *c.access,
+            MAINSTAY_BACKUP_TO='file:///missing',
+            MAINSTAY_BACKUP_KEY_FILE='/missing',
+        )
         self.assertIn('needs --backup-key-file', self.error('drill', '--backup-key-file='))
-        self.assertIn('/missing', self.error('drill', MAINSTAY_BACKUP_TO='s3://bucket', MAINSTAY_BACKUP_CREDENTIALS_FILE='/missing'))
+        self.assertIn(
+            '/missing',
+            self.error(
+                'drill',
+                MAINSTAY_BACKUP_TO='s3://bucket',
+                MAINSTAY_BACKUP_CREDENTIALS_FILE='/missing',
+            ),
+        )
         self.assertIn('--from must be', self.error('drill', '--from='))
-        self.assertIn('give --from URL or set MAINSTAY_BACKUP_TO', self.error('drill', MAINSTAY_BACKUP_TO=''))
+        self.assertIn(
+            'give --from URL or set MAINSTAY_BACKUP_TO', self.error('drill', MAINSTAY_BACKUP_TO='')
+        )
         self.assertIn('and a file name', self.error('snapshot', 'unpack', c.url))
 
     def test_the_snapshot_commands_take_their_source_from_the_flag(self):
@@ -88,42 +114,90 @@ class SourceTest(RestoreTestCase):
         self.m.call('kv/compaction', {'revision': before})
         self.save({'/p/a': 'new'})
         self.variables['MAINSTAY_BACKUP_TO'] = 'file:///missing'
-        for arguments, expected in ((('ls',), '/p/'), (('ls', '/p/'), '/p/a'), (('ls', '--backups'), 'REVISION'), (('get', '/p/a'), 'new'),
-                                    (('diff', '--at', str(before)), 'changed'), (('unpack', 'db'), 'Unpacked')):
+        for arguments, expected in (
+            (('ls',), '/p/'),
+            (('ls', '/p/'), '/p/a'),
+            (('ls', '--backups'), 'REVISION'),
+            (('get', '/p/a'), 'new'),
+            (('diff', '--at', str(before)), 'changed'),
+            (('unpack', 'db'), 'Unpacked'),
+        ):
             done = self.attempt('snapshot', *arguments, '--from', self.c.url)
             self.assertIn(expected, done.stdout, done.stderr)
             self.assertNotIn('"level":"info"', done.stderr)
-        self.assertIn('but not both', self.error('snapshot', 'ls', self.c.url, '--from', self.c.url))
+        self.assertIn(
+            'but not both', self.error('snapshot', 'ls', self.c.url, '--from', self.c.url)
+        )
         self.assertIn('--from must be', self.error('snapshot', 'ls', '--from='))
 
     def test_a_relative_time_counts_back_from_now(self):
         self.save({'k': 'v'})
         written = now()
-        wait_until(lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0, self.c.logs)
-        wait_until(lambda: self.attempt('snapshot', 'get', 'k', '--at', ago(written)).stdout == 'k\nv\n', self.c.logs)
+        wait_until(
+            lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0, self.c.logs
+        )
+        wait_until(
+            lambda: self.attempt('snapshot', 'get', 'k', '--at', ago(written)).stdout == 'k\nv\n',
+            self.c.logs,
+        )
         self.assertIn('the oldest backup is', self.error('snapshot', 'get', 'k', '--at', '-24h'))
         self.assertIn('the oldest backup is of', self.error('snapshot', 'get', 'k', '--at', '10h'))
         self.assertIn('an age such as 10m', self.error('snapshot', 'get', 'k', '--at', 'soon'))
 
     def test_an_env_file_overrides_the_environment_and_a_bad_line_is_not_shown(self):
         self.save({'k': 'v'})
-        for value, name in (('a key&more ', 'a key&more'), (" 'b\\ '\r", 'b\\ '), (r'c\ d\ ', 'c d '), (r'"e\"\f\$"', r'e"\f$'),
-                            ('g\\\nh"i"', 'gh"i"'), ('"j\\\nk\nl" m', 'jk\nlm')):
+        for value, name in (
+            ('a key&more ', 'a key&more'),
+            (" 'b\\ '\r", 'b\\ '),
+            (r'c\ d\ ', 'c d '),
+            (r'"e\"\f\$"', r'e"\f$'),
+            ('g\\\nh"i"', 'gh"i"'),
+            ('"j\\\nk\nl" m', 'jk\nlm'),
+        ):
             shutil.copy(self.c.key_file, self.c.work / name)
             path = self.env_file(self.m, '# A comment="', '', f' MAINSTAY_BACKUP_KEY_FILE ={value}')
-            self.assertEqual(self.utl('snapshot', 'get', 'k', '--env-file', path, MAINSTAY_BACKUP_KEY_FILE='/missing'), 'k\nv\n')
-        for line, code in ('hunter2', 0), ('=hunter2', 0), ('export MAINSTAY_BACKUP_KEY_FILE=hunter2', 0), ('A="hunter2', 1):
+            self.assertEqual(
+                self.utl(
+                    'snapshot', 'get', 'k', '--env-file', path, MAINSTAY_BACKUP_KEY_FILE='/missing'
+                ),
+                'k\nv\n',
+            )
+        for line, code in (
+            ('hunter2', 0),
+            ('=hunter2', 0),
+            ('export MAINSTAY_BACKUP_KEY_FILE=hunter2', 0),
+            ('A="hunter2', 1),
+        ):
             done = self.attempt('snapshot', 'get', 'k', '--env-file', self.env_file(self.m, line))
-            self.assertEqual((done.returncode, 'line 3 of' in done.stderr, 'hunter2' in done.stderr), (code, True, False), done.stderr)
+            self.assertEqual(
+                (done.returncode, 'line 3 of' in done.stderr, 'hunter2' in done.stderr),
+                (code, True, False),
+                done.stderr,
+            )
         self.assertIn('/missing', self.error('restore', '--env-file', '/missing'))
 
     def test_the_credentials_of_an_env_file_are_not_mixed_with_those_of_the_shell(self):
         def error(*lines, **shell):
-            return self.error('drill', '--from', 's3://bucket?endpoint=http://127.0.0.1:1', '--env-file', self.env_file(self.m, *lines),
-                              AWS_EC2_METADATA_DISABLED='true', **shell)
-        self.assertIn('the environment lacks', error('AWS_ACCESS_KEY_ID=file', AWS_SECRET_ACCESS_KEY='shell'))
-        self.assertIn('names /missing', error('AWS_SHARED_CREDENTIALS_FILE=/missing', AWS_ACCESS_KEY_ID='shell'))
-        self.assertIn('the environment lacks', error('AWS_REGION=eu-west-1', AWS_ACCESS_KEY_ID='shell'))
+            return self.error(
+                'drill',
+                '--from',
+                's3://bucket?endpoint=http://127.0.0.1:1',
+                '--env-file',
+                self.env_file(self.m, *lines),
+                AWS_EC2_METADATA_DISABLED='true',
+                **shell,
+            )
+
+        self.assertIn(
+            'the environment lacks', error('AWS_ACCESS_KEY_ID=file', AWS_SECRET_ACCESS_KEY='shell')
+        )
+        self.assertIn(
+            'names /missing',
+            error('AWS_SHARED_CREDENTIALS_FILE=/missing', AWS_ACCESS_KEY_ID='shell'),
+        )
+        self.assertIn(
+            'the environment lacks', error('AWS_REGION=eu-west-1', AWS_ACCESS_KEY_ID='shell')
+        )
 
 
 class OneMemberTest(RestoreTestCase):
@@ -134,14 +208,20 @@ class OneMemberTest(RestoreTestCase):
         done = self.attempt('restore', '--env-file', self.env_file(m))
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertNotIn('restored snapshot', done.stderr)
-        self.assertRegex(done.stdout, f'(?s)^Restored member m1.*revision 2 of.*Starts at +revision {BUMP + 2},.*m1 at {m.peer_url}.*'
-                                      f'{m.dir}, owned by.*Start the member')
+        self.assertRegex(
+            done.stdout,
+            f'(?s)^Restored member m1.*revision 2 of.*Starts at +revision {BUMP + 2},.*m1 at {m.peer_url}.*'
+            f'{m.dir}, owned by.*Start the member',
+        )
         m.start()
         self.assertEqual((state(m)[:2], m.contents()), ((BUMP + 2, BUMP + 2), {'k': 'v'}))
 
     def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
         self.save({'a': '1', 'b': '2', 'c': '3'})
-        self.assertRegex(self.utl('restore', '--dry-run', '--at=2', '--data-dir=new'), 'Discards +revisions 3 to 4,')
+        self.assertRegex(
+            self.utl('restore', '--dry-run', '--at=2', '--data-dir=new'),
+            'Discards +revisions 3 to 4,',
+        )
         self.assertFalse((self.c.work / 'new').exists())
         done = self.attempt('restore', '--at=2', '--data-dir=new', '--bump-revision=0')
         self.assertIn('revision 2, which is not safe for Kubernetes', done.stdout)
@@ -152,49 +232,78 @@ class OneMemberTest(RestoreTestCase):
         (self.c.work / 'used/other').mkdir(parents=True)
         self.assertIn('not empty', self.refusal('--data-dir=used'))
         self.assertIn('is relative', self.refusal(ETCD_DATA_DIR='data'))
-        self.assertIn('MAINSTAY_MEMBER_ADDRESS is', self.refusal('--data-dir=new', MAINSTAY_MEMBER_ADDRESS='10.9.9.9'))
-        for flag, error in (('--name=m9', 'not among the members'), ('--wal-dir=new/member/x', 'is inside'),
-                            (f'--data-dir={self.c.key_file}/x', 'cannot write'), ('--backup-key-file=new/key', 'copy it elsewhere'),
-                            ('--backup-key-file=', "members' key file"), ('--backup-key-file=lost', 'cannot read the backup key')):
+        self.assertIn(
+            'MAINSTAY_MEMBER_ADDRESS is',
+            self.refusal('--data-dir=new', MAINSTAY_MEMBER_ADDRESS='10.9.9.9'),
+        )
+        for flag, error in (
+            ('--name=m9', 'not among the members'),
+            ('--wal-dir=new/member/x', 'is inside'),
+            (f'--data-dir={self.c.key_file}/x', 'cannot write'),
+            ('--backup-key-file=new/key', 'copy it elsewhere'),
+            ('--backup-key-file=', "members' key file"),
+            ('--backup-key-file=lost', 'cannot read the backup key'),
+        ):
             self.assertIn(error, self.refusal('--data-dir=new', flag))
         self.assertFalse((self.c.work / 'new').exists())
 
     def test_the_printed_command_keeps_a_flag_that_overrides_a_variable(self):
         m = self.m
         self.variables['ETCD_INITIAL_ADVERTISE_PEER_URLS'] = 'http://10.9.9.9:2380'
-        plan = self.utl('restore', '--dry-run', '--data-dir', m.dir, '--initial-advertise-peer-urls', m.peer_url)
+        plan = self.utl(
+            'restore', '--dry-run', '--data-dir', m.dir, '--initial-advertise-peer-urls', m.peer_url
+        )
         self.assertIn('must have MAINSTAY_BACKUP_TO, MAINSTAY_BACKUP_KEY_FILE.', plan)
         self.lose_all_members()
-        result = json.loads(self.utl(*shlex.split(re.search('restore --plan .*', plan)[0]), '-w', 'json'))
+        result = json.loads(
+            self.utl(*shlex.split(re.search('restore --plan .*', plan)[0]), '-w', 'json')
+        )
         m.start()
         # Even a store without writes starts at the printed revision.
-        self.assertEqual((result['written'], result['start_revision'], state(m)[0]), (True, BUMP + 1, BUMP + 1))
+        self.assertEqual(
+            (result['written'], result['start_revision'], state(m)[0]), (True, BUMP + 1, BUMP + 1)
+        )
 
     def test_a_directory_that_is_unknown_in_use_or_not_empty_is_refused(self):
         m = self.m
-        self.assertIn('ETCD_CONFIG_FILE is set', self.error('restore', ETCD_NAME='m1', ETCD_CONFIG_FILE='config.yaml'))
+        self.assertIn(
+            'ETCD_CONFIG_FILE is set',
+            self.error('restore', ETCD_NAME='m1', ETCD_CONFIG_FILE='config.yaml'),
+        )
         self.assertIn('a member is running in', self.error('restore', '--data-dir', m.dir))
         m.kill()
         before = files(m.dir)
         self.assertIn('move the old directory aside', self.error('restore', '--data-dir', m.dir))
-        self.assertIn('move the old directory aside', self.error('restore', '--data-dir=new', ETCD_WAL_DIR=str(m.wal)))
+        self.assertIn(
+            'move the old directory aside',
+            self.error('restore', '--data-dir=new', ETCD_WAL_DIR=str(m.wal)),
+        )
         self.assertEqual(files(m.dir), before)
 
     def test_a_directory_is_never_guessed_from_the_current_directory(self):
         data, wal = self.c.work / 'data', self.c.work / 'wal'
         self.assertIn('give --data-dir', self.error('restore', ETCD_NAME='m1'))
         self.assertIn('give --data-dir', self.error('restore', ETCD_DATA_DIR='data'))
-        self.assertIn('give --wal-dir', self.error('restore', ETCD_DATA_DIR=str(data), ETCD_WAL_DIR='wal'))
+        self.assertIn(
+            'give --wal-dir', self.error('restore', ETCD_DATA_DIR=str(data), ETCD_WAL_DIR='wal')
+        )
         for directory, warns in ('data/', False), ('other', True):
-            done = self.attempt('restore', '--dry-run', '--data-dir', directory, ETCD_DATA_DIR=str(data))
+            done = self.attempt(
+                'restore', '--dry-run', '--data-dir', directory, ETCD_DATA_DIR=str(data)
+            )
             self.assertEqual(f'--data-dir is not {data}' in done.stderr, warns)
         self.utl('restore', ETCD_DATA_DIR=str(data), ETCD_WAL_DIR=str(wal))
         self.assertTrue((data / 'member').exists() and list(wal.glob('*.wal')))
 
     def kill_before_the_download(self, directory):
         os.mkfifo(self.c.work / 'never')
-        with subprocess.Popen([*self.c.command('restore', '--from', self.c.url, '--data-dir', directory),
-                               '--backup-key-file', self.c.work / 'never']) as process:
+        with subprocess.Popen(
+            [
+                *self.c.command('restore', '--from', self.c.url, '--data-dir', directory),
+                '--backup-key-file',
+                self.c.work / 'never',
+            ]
+        ) as process:
             try:
                 wait_until((directory / 'member.part').exists, str)
             finally:
@@ -209,28 +318,48 @@ class OneMemberTest(RestoreTestCase):
         self.m.start()
 
     def test_a_machine_with_another_name_or_address_must_list_the_members(self):
-        for variables in ({'ETCD_NAME': 'other'}, {'MAINSTAY_MEMBER_ADDRESS': '10.0.0.1'},
-                          {'ETCD_INITIAL_ADVERTISE_PEER_URLS': 'http://10.0.0.1:2380'}):
-            self.assertIn('list the new members in --initial-cluster', self.error('restore', '--data-dir=new', **variables))
+        for variables in (
+            {'ETCD_NAME': 'other'},
+            {'MAINSTAY_MEMBER_ADDRESS': '10.0.0.1'},
+            {'ETCD_INITIAL_ADVERTISE_PEER_URLS': 'http://10.0.0.1:2380'},
+        ):
+            self.assertIn(
+                'list the new members in --initial-cluster',
+                self.error('restore', '--data-dir=new', **variables),
+            )
             self.assertFalse((self.c.work / 'new').exists())
-        self.assertIn('other at http://10.0.0.1:2380', self.utl('restore', '--initial-cluster=other=http://10.0.0.1:2380',
-                                                                '--data-dir=new',
-                                                                ETCD_NAME='other', MAINSTAY_MEMBER_ADDRESS='10.0.0.1:2379'))
+        self.assertIn(
+            'other at http://10.0.0.1:2380',
+            self.utl(
+                'restore',
+                '--initial-cluster=other=http://10.0.0.1:2380',
+                '--data-dir=new',
+                ETCD_NAME='other',
+                MAINSTAY_MEMBER_ADDRESS='10.0.0.1:2379',
+            ),
+        )
 
     def test_a_learner_is_left_out(self):
         self.m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})
         self.save({'k': 'v'})
         plan = self.plan()
-        self.assertEqual(([one['name'] for one in plan['members']], plan['left_out']), (['m1'], ['http://127.0.0.1:1']))
+        self.assertEqual(
+            ([one['name'] for one in plan['members']], plan['left_out']),
+            (['m1'], ['http://127.0.0.1:1']),
+        )
 
     def test_members_that_changed_after_the_restored_time_must_be_listed(self):
         m = self.m
         revision = self.save({'k': 'v'})[0]
         m.restart('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
         self.save({'k': 'later'})
-        wait_until(lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log)
-        self.assertRegex(self.error('restore', '--dry-run', '--data-dir=new', '--at', revision),
-                         'backup has: +m1=.*\n.*last had: +renamed')
+        wait_until(
+            lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log
+        )
+        self.assertRegex(
+            self.error('restore', '--dry-run', '--data-dir=new', '--at', revision),
+            'backup has: +m1=.*\n.*last had: +renamed',
+        )
 
     def test_a_plan_is_refused_after_its_cluster_has_written(self):
         m = self.m
@@ -248,15 +377,22 @@ class OneMemberTest(RestoreTestCase):
         m = self.m
         self.save({'a': '1', 'b': '2'})
         self.lose_all_members()
-        first, same_start, next_start = (self.plan(f'--at={revision}', f'--bump-revision={bump}')['plan']
-                                         for revision, bump in ((2, 1000), (3, 999), (3, 1000)))
+        first, same_start, next_start = (
+            self.plan(f'--at={revision}', f'--bump-revision={bump}')['plan']
+            for revision, bump in ((2, 1000), (3, 999), (3, 1000))
+        )
         self.utl('restore', '--plan', first, '--data-dir', m.dir)
         m.start()
         self.c.wait_for_backup(m)
-        self.assertIn('already reached revision 1002', self.refusal('--plan', same_start, '--data-dir=new'))
+        self.assertIn(
+            'already reached revision 1002', self.refusal('--plan', same_start, '--data-dir=new')
+        )
         self.plan('--plan', first)
         self.save({'c': '3'})
-        self.assertIn('already reached revision 1003', self.error('restore', '--plan', next_start, '--data-dir=new'))
+        self.assertIn(
+            'already reached revision 1003',
+            self.error('restore', '--plan', next_start, '--data-dir=new'),
+        )
         self.assertFalse((self.c.work / 'new').exists())
 
     def home_of_service(self):
@@ -275,15 +411,27 @@ class OneMemberTest(RestoreTestCase):
         self.error('restore', '--data-dir', home / 'new/data/', '--at=99')
         self.assertEqual([*home.iterdir(), *self.c.scratch.iterdir()], [])
         self.kill_before_the_download(home / 'new/data')
-        self.assertIn('owned by 4242', self.utl('restore', '--data-dir', f'{home}/new/data/', '--wal-dir', home / 'wal'))
-        self.assertEqual({(path.stat().st_uid, path.stat().st_gid) for path in home.rglob('*')}, {(4242, 4343)})
+        self.assertIn(
+            'owned by 4242',
+            self.utl('restore', '--data-dir', f'{home}/new/data/', '--wal-dir', home / 'wal'),
+        )
+        self.assertEqual(
+            {(path.stat().st_uid, path.stat().st_gid) for path in home.rglob('*')}, {(4242, 4343)}
+        )
         wait_until(lambda: not list(self.c.scratch.iterdir()), str)
         (home / 'roots/member.part').mkdir(parents=True)
-        self.assertIn('user 4242, who cannot write to', self.error('restore', '--data-dir', home / 'roots'))
+        self.assertIn(
+            'user 4242, who cannot write to', self.error('restore', '--data-dir', home / 'roots')
+        )
 
     def test_the_service_user_cannot_redirect_root_with_a_symbolic_link(self):
         home, victim = self.home_of_service(), self.c.work / 'victim'
-        for link, names in ('wal', []), ('data', []), ('data/member.part', ['store']), ('data/member.part/wal', ['0.wal']):
+        for link, names in (
+            ('wal', []),
+            ('data', []),
+            ('data/member.part', ['store']),
+            ('data/member.part/wal', ['0.wal']),
+        ):
             with self.subTest(link):
                 victim.mkdir(0o755)
                 for name in names:
@@ -293,8 +441,14 @@ class OneMemberTest(RestoreTestCase):
                 for path in home.rglob('*'):
                     os.lchown(path, 4242, 4343)
                 # Unlike self.attempt(), this keeps root's right to ignore file permissions.
-                done = self.c.attempt('restore', '--from', self.c.url, '--data-dir', home / 'data',
-                                      *(['--wal-dir', home / link] if link == 'wal' else []))
+                done = self.c.attempt(
+                    'restore',
+                    '--from',
+                    self.c.url,
+                    '--data-dir',
+                    home / 'data',
+                    *(['--wal-dir', home / link] if link == 'wal' else []),
+                )
                 found = done.returncode, victim.stat().st_uid, os.listdir(victim)
                 subprocess.run(['rm', '-r', victim, *home.iterdir()], check=True)
                 self.assertEqual(found, (1, 0, names), done.stderr)
@@ -305,12 +459,19 @@ class OneMemberTest(RestoreTestCase):
             done = self.attempt('snapshot', 'restore', f'{name}.db', '--data-dir', name, *flags)
             self.assertEqual(done.returncode, 0, done.stderr)
             return 'holds Kubernetes data' in done.stderr
+
         self.m.put({'/config': 'v'})
         self.assertFalse(warns('other'))
         self.m.put({'/tenant/namespaces/default': 'k8s\0'})
         self.assertTrue(warns('tenant'))
         self.m.ctl('del', '/tenant/namespaces/default')
-        self.m.call('kv/compaction', {'revision': self.m.call('maintenance/status', {})['header']['revision'], 'physical': True})
+        self.m.call(
+            'kv/compaction',
+            {
+                'revision': self.m.call('maintenance/status', {})['header']['revision'],
+                'physical': True,
+            },
+        )
         self.m.put({'/registry/namespaces/default': 'v'})
         self.assertTrue(warns('plain'))
         self.assertFalse(warns('bumped', '--bump-revision=1000', '--mark-compacted'))
@@ -324,20 +485,33 @@ class ThreeMembersTest(RestoreTestCase):
         revision = self.save({'k': 'planned'})[0]
         # Only m1 has the token, as if the others had joined later.
         for member in c.members:
-            self.env_file(member, 'ETCD_INITIAL_CLUSTER_TOKEN=a token' if member is self.m else 'ETCD_INITIAL_CLUSTER=stale')
-        commands = re.findall('mainstayutl (restore --plan .*)', self.utl('restore', '--env-file=m1.env', '--dry-run'))
+            self.env_file(
+                member,
+                'ETCD_INITIAL_CLUSTER_TOKEN=a token'
+                if member is self.m
+                else 'ETCD_INITIAL_CLUSTER=stale',
+            )
+        commands = re.findall(
+            'mainstayutl (restore --plan .*)', self.utl('restore', '--env-file=m1.env', '--dry-run')
+        )
         for command in commands:
             self.assertIn('Nothing was written', self.utl(*shlex.split(command), '--dry-run'))
-        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})  # This changes the state, but not the revision.
+        self.m.call(
+            'lease/grant', {'ID': 7, 'TTL': 900}
+        )  # This changes the state, but not the revision.
         self.m.call('kv/put', {'key': encode('k'), 'value': encode('later')})
         c.wait_until_archived(self.m)
         self.lose_all_members()
         target = files(c.target)
-        self.assertEqual([self.utl(*shlex.split(command)).split('\n')[0] for command in commands],
-                         [f'Restored member {member.name}.' for member in c.members])
+        self.assertEqual(
+            [self.utl(*shlex.split(command)).split('\n')[0] for command in commands],
+            [f'Restored member {member.name}.' for member in c.members],
+        )
         self.assertEqual(files(c.target), target)
         for member in c.start():
-            self.assertEqual((state(member)[0], member.contents()), (BUMP + revision, {'k': 'planned'}))
+            self.assertEqual(
+                (state(member)[0], member.contents()), (BUMP + revision, {'k': 'planned'})
+            )
             self.assertNotIn('leases', member.call('lease/leases', {}))
 
     def test_a_member_can_follow_the_plan_after_the_others_have_started(self):
@@ -350,7 +524,10 @@ class ThreeMembersTest(RestoreTestCase):
             self.utl('restore', '--plan', plan, '--env-file', self.env_file(member))
         start_together(early)
         restored = c.wait_for_backup(self.m)
-        self.assertNotIn('including lineage', self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)))
+        self.assertNotIn(
+            'including lineage',
+            self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)),
+        )
         late.start()
         self.assertEqual(state(late), restored)
 
@@ -358,12 +535,23 @@ class ThreeMembersTest(RestoreTestCase):
         self.save({'k': 'v'})
         for flags in (), ('--at=2',), ('--backup', self.c.backups()[0]):
             done = self.attempt('restore', '--name=m1', '--data-dir=new', *flags)
-            self.assertEqual((done.returncode, done.stdout.count('restore --plan'), (self.c.work / 'new').exists()), (1, 3, False))
+            self.assertEqual(
+                (
+                    done.returncode,
+                    done.stdout.count('restore --plan'),
+                    (self.c.work / 'new').exists(),
+                ),
+                (1, 3, False),
+            )
             self.assertIn('several members need one plan', done.stderr)
 
     def test_no_printed_command_has_the_path_of_another_member(self):
-        for flag, path, expected in (('data-dir', 'srv/m1.etcd/', 'srv/m2.etcd/'), ('wal-dir', 'wal/m3', 'wal/m2'),
-                                     ('data-dir', 'srv/m10', 'srv/m10'), ('data-dir', 'm1/data', '<data-dir of m2>')):
+        for flag, path, expected in (
+            ('data-dir', 'srv/m1.etcd/', 'srv/m2.etcd/'),
+            ('wal-dir', 'wal/m3', 'wal/m2'),
+            ('data-dir', 'srv/m10', 'srv/m10'),
+            ('data-dir', 'm1/data', '<data-dir of m2>'),
+        ):
             command = self.plan(f'--{flag}={path}')['members'][1]['command']
             self.assertTrue(command.endswith(f'--name m2 --{flag} {expected}'), command)
 
@@ -376,25 +564,38 @@ class ThreeMembersTest(RestoreTestCase):
             text = self.error('restore', '--plan', plan, '--name=m1', '--data-dir=new', *flags)
             self.assertFalse((self.c.work / 'new').exists())
             return text
-        for fields, text in (((backup, int(index) + 1, start), 'not the planned state'),
-                             ((backup, index, int(start) + 1), 'not the planned state'),
-                             ((backup, int(index) + 1000, start), 'ends too early'),
-                             (('00000000', index, start), 'not on the target'),
-                             ((backup, index), 'incomplete or mistyped')):
+
+        for fields, text in (
+            ((backup, int(index) + 1, start), 'not the planned state'),
+            ((backup, index, int(start) + 1), 'not the planned state'),
+            ((backup, int(index) + 1000, start), 'ends too early'),
+            (('00000000', index, start), 'not on the target'),
+            ((backup, index), 'incomplete or mistyped'),
+        ):
             self.assertIn(text, error('-'.join(map(str, [*fields, *digests]))))
         self.assertIn('incomplete or mistyped', error(''))
         self.assertIn('remove --at', error(plan, '--at=-1s'))
-        self.assertIn('other members or another token', error(plan, f'--initial-cluster=m1={self.m.peer_url}'))
-        self.assertIn('other members or another token', error(plan, '--initial-cluster-token=other'))
+        self.assertIn(
+            'other members or another token', error(plan, f'--initial-cluster=m1={self.m.peer_url}')
+        )
+        self.assertIn(
+            'other members or another token', error(plan, '--initial-cluster-token=other')
+        )
 
     def test_a_member_is_not_restored_as_another_or_on_its_own(self):
         m = self.m
         restore = ('restore', '--plan', self.plan()['plan'])
         self.assertIn('give --name', self.error(*restore, '--data-dir=new'))
-        self.assertIn('--name is m2, but ETCD_NAME is m1', self.error(*restore, '--name=m2', ETCD_NAME='m1'))
+        self.assertIn(
+            '--name is m2, but ETCD_NAME is m1', self.error(*restore, '--name=m2', ETCD_NAME='m1')
+        )
         # kubeadm lists only the first member in that member's --initial-cluster.
-        self.assertIn('unclear which members',
-                      self.error('restore', '--dry-run', '--data-dir=new', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'))
+        self.assertIn(
+            'unclear which members',
+            self.error(
+                'restore', '--dry-run', '--data-dir=new', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'
+            ),
+        )
         self.plan(ETCD_INITIAL_CLUSTER=m.identity_flags()[-1])
 
     def test_members_that_were_restored_differently_say_how_to_restore_them_again(self):
@@ -402,7 +603,13 @@ class ThreeMembersTest(RestoreTestCase):
         self.save({'a': '1', 'b': '2', 'c': '3'})
         self.lose_all_members()
         for revision, member in enumerate(c.members, 2):
-            self.utl('restore', '--plan', self.plan('--at', revision)['plan'], '--env-file', self.env_file(member))
+            self.utl(
+                'restore',
+                '--plan',
+                self.plan('--at', revision)['plan'],
+                '--env-file',
+                self.env_file(member),
+            )
         for member in c.members:
             member.launch()
         for member in c.members:

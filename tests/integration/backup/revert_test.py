@@ -1,4 +1,5 @@
 """Tests `mainstayctl revert` on a real member. tests/apiserver/revert.py tests it under real controllers."""
+
 import json
 import os
 import pty
@@ -6,12 +7,21 @@ import subprocess
 
 from tests.harness import main
 from tests.harness.protobuf import field
-from tests.integration.backup.undelete_test import ENVIRONMENT, UndeleteTestCase, compressed, custom, encrypted
+from tests.integration.backup.undelete_test import (
+    ENVIRONMENT,
+    UndeleteTestCase,
+    compressed,
+    custom,
+    encrypted,
+)
 
 
 def secret(password):
-    return b'k8s\0' + field(1, field(1, 'v1') + field(2, 'Secret')) + field(
-        2, field(1, field(5, 'uid')) + field(2, field(1, 'password') + field(2, password)))
+    return (
+        b'k8s\0'
+        + field(1, field(1, 'v1') + field(2, 'Secret'))
+        + field(2, field(1, field(5, 'uid')) + field(2, field(1, 'password') + field(2, password)))
+    )
 
 
 def widget(**metadata):
@@ -53,8 +63,11 @@ class RevertTest(UndeleteTestCase):
     def test_only_the_confirmed_version_is_replaced(self):
         self.start()
         target = self.edit('/a', 'good', 'bad')
-        for answer, meanwhile, message, value in ((b'\n', {}, 'canceled', b'bad'), (b'y\n', {'/a': 'newer'}, 'changed meanwhile', b'newer'),
-                                                  (b'y\n', {'/b': ''}, 'Reverted', b'good')):
+        for answer, meanwhile, message, value in (
+            (b'\n', {}, 'canceled', b'bad'),
+            (b'y\n', {'/a': 'newer'}, 'changed meanwhile', b'newer'),
+            (b'y\n', {'/b': ''}, 'Reverted', b'good'),
+        ):
             keyboard, terminal = pty.openpty()
             command = self.m.spawn_ctl('revert', *map(str, target), stdin=terminal)
             command.expect_log('Revert this key')
@@ -66,7 +79,9 @@ class RevertTest(UndeleteTestCase):
 
     def test_a_secret_comes_from_the_backups_and_is_not_shown(self):
         self.start(backups=True)
-        key, *moment = self.edit('/registry/secrets/shop/db', secret('swordfish'), secret('hunter2'))
+        key, *moment = self.edit(
+            '/registry/secrets/shop/db', secret('swordfish'), secret('hunter2')
+        )
         self.compact()
         output = self.revert('secret/db', '-n', 'shop', *moment, '--yes')
         self.assertIn('from the backups', output)
@@ -76,8 +91,10 @@ class RevertTest(UndeleteTestCase):
     def test_an_encrypted_secret_needs_the_same_object_and_key(self):
         self.start()
         key = '/registry/secrets/shop/db'
-        for seal in (lambda name, data: f'k8s:enc:aesgcm:v1:{name}:{data}'.encode(),
-                     lambda name, data: b'k8s:enc:kms:v2:plugin:' + field(1, data) + field(2, name)):
+        for seal in (
+            lambda name, data: f'k8s:enc:aesgcm:v1:{name}:{data}'.encode(),
+            lambda name, data: b'k8s:enc:kms:v2:plugin:' + field(1, data) + field(2, name),
+        ):
             self.revert(*(target := self.edit(key, seal('k1', 'good'), seal('k1', 'bad'))), '--yes')
             self.assertEqual(self.values()[key], seal('k1', 'good'))
             for name in 'k2', 'k1':
@@ -89,13 +106,28 @@ class RevertTest(UndeleteTestCase):
         damaged = self.edit(key, 'k8s:enc:aesgcm:v1:k1:good\n', 'k8s:enc:aesgcm:v1:k1:good')
         self.put({key: 'k8s:enc:aesgcm:v1:k1:edited'})
         self.assertIn('is damaged', self.revert(*damaged, '--yes', code=1))
-        self.assertIn('does not name', self.revert(*self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b'), '--yes', code=1))
+        self.assertIn(
+            'does not name',
+            self.revert(
+                *self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b'), '--yes', code=1
+            ),
+        )
 
     def test_a_piped_value_is_repaired(self):
         self.start()
         key = '/registry/minions/a'
-        old, good = (b'k8s\0' + field(1, field(1, 'v1') + field(2, 'Node')) + field(2, field(2, field(1, cidr))) for cidr in 'ab')
-        for damaged in old + b'\n', key.encode() + b'\n' + old + b'\n', b'', compressed(old) + b'\n':
+        old, good = (
+            b'k8s\0'
+            + field(1, field(1, 'v1') + field(2, 'Node'))
+            + field(2, field(2, field(1, cidr)))
+            for cidr in 'ab'
+        )
+        for damaged in (
+            old + b'\n',
+            key.encode() + b'\n' + old + b'\n',
+            b'',
+            compressed(old) + b'\n',
+        ):
             older = self.edit(key, old, good)
             last = self.revision()
             self.edit(key, damaged, damaged)
@@ -112,19 +144,34 @@ class RevertTest(UndeleteTestCase):
     def test_the_output_says_what_is_kept_and_what_is_not_checked(self):
         self.start()
         key, guarded = '/registry/example.com/widgets/shop/a', widget(finalizers=['f'])
-        self.assertIn('only its finalizers differ', self.revert(*self.edit(key, guarded, widget()), '--yes', code=1))
-        self.assertRegex(self.revert(*self.edit(key, guarded, widget(labels={'a': 'b'})), '--yes'),
-                         'finalizers differ too.*bypasses the validation')
-        blocks = [b'{"apiVersion":"crd.projectcalico.org/v1","kind":"IPAMBlock","metadata":{"uid":"u","generation":%d},"spec":%d}' % (n, n)
-                  for n in (1, 2)]
+        self.assertIn(
+            'only its finalizers differ',
+            self.revert(*self.edit(key, guarded, widget()), '--yes', code=1),
+        )
+        self.assertRegex(
+            self.revert(*self.edit(key, guarded, widget(labels={'a': 'b'})), '--yes'),
+            'finalizers differ too.*bypasses the validation',
+        )
+        blocks = [
+            b'{"apiVersion":"crd.projectcalico.org/v1","kind":"IPAMBlock","metadata":{"uid":"u","generation":%d},"spec":%d}'
+            % (n, n)
+            for n in (1, 2)
+        ]
         self.assertIn('records allocations', self.revert(*self.edit(key, *blocks), '--yes', code=1))
-        self.assertRegex(self.revert(*self.edit('/other/a', *blocks), '--dry-run'), 'generation: 2.*--etcd-prefix')
+        self.assertRegex(
+            self.revert(*self.edit('/other/a', *blocks), '--dry-run'),
+            'generation: 2.*--etcd-prefix',
+        )
 
     def test_a_dry_run_refuses_what_the_real_run_refuses(self):
         self.start()
-        cases = {'another UID': self.edit('/registry/example.com/widgets/shop/\x1b', custom('a'), custom('b')),
-                 'encrypted': self.edit('/other/secrets/shop/a', encrypted(b'a'), encrypted(b'b')),
-                 'exceeds the quota': self.edit('/app/a', 'x' * 2000, 'small')}
+        cases = {
+            'another UID': self.edit(
+                '/registry/example.com/widgets/shop/\x1b', custom('a'), custom('b')
+            ),
+            'encrypted': self.edit('/other/secrets/shop/a', encrypted(b'a'), encrypted(b'b')),
+            'exceeds the quota': self.edit('/app/a', 'x' * 2000, 'small'),
+        }
         self.m.ctl('quota', 'set', '/app/', '--bytes=1000', '--keys=1')
         before = self.values()
         for reason, target in cases.items():

@@ -4,6 +4,7 @@ S3Server runs SeaweedFS if MAINSTAY_WEED names its binary, and otherwise the min
 in front of either server injects faults. Running this file with the arguments DIRECTORY PORT starts the minimal
 server.
 """
+
 import base64
 import contextlib
 import hashlib
@@ -29,11 +30,22 @@ KEY_ID, SECRET, BUCKET = 'TESTKEYID', 'test/secret+of-the-bucket', 'bucket'
 KEYS = {'AWS_ACCESS_KEY_ID': KEY_ID, 'AWS_SECRET_ACCESS_KEY': SECRET}
 
 
-def authorization(method, target, headers, key_id=KEY_ID, secret=SECRET, region_and_service='us-east-1/s3'):
+def authorization(
+    method, target, headers, key_id=KEY_ID, secret=SECRET, region_and_service='us-east-1/s3'
+):
     path, _, query = target.partition('?')
     names = sorted(headers)
-    canonical = '\n'.join([method, path, '&'.join(sorted(query.split('&'))), *(f'{n}:{headers[n]}' for n in names), '',
-                           ';'.join(names), headers['x-amz-content-sha256']])
+    canonical = '\n'.join(
+        [
+            method,
+            path,
+            '&'.join(sorted(query.split('&'))),
+            *(f'{n}:{headers[n]}' for n in names),
+            '',
+            ';'.join(names),
+            headers['x-amz-content-sha256'],
+        ]
+    )
     scope = headers['x-amz-date'][:8] + f'/{region_and_service}/aws4_request'
     statement = f'AWS4-HMAC-SHA256\n{headers["x-amz-date"]}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}'
     key = f'AWS4{secret}'.encode()
@@ -43,7 +55,9 @@ def authorization(method, target, headers, key_id=KEY_ID, secret=SECRET, region_
 
 
 def exchange(port, method, target, body, headers):
-    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', port, timeout=TIMEOUT_S)) as connection:
+    with contextlib.closing(
+        http.client.HTTPConnection('127.0.0.1', port, timeout=TIMEOUT_S)
+    ) as connection:
         connection.request(method, target, body, headers)
         response = connection.getresponse()
         return response.status, response.read(), response.getheader('ETag', '')
@@ -66,11 +80,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version, disable_nagle_algorithm = 'HTTP/1.1', True
 
     def handle(self):
-        with contextlib.suppress(OSError, http.client.HTTPException):  # The peer was killed, or a fault closed the connection.
+        with contextlib.suppress(
+            OSError, http.client.HTTPException
+        ):  # The peer was killed, or a fault closed the connection.
             super().handle()
 
     def do_GET(self):
         self.reply(*self.response())
+
     do_PUT = do_POST = do_DELETE = do_GET
 
     def read_body(self):
@@ -82,8 +99,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def reply(self, status, body=b'', etag='', cut=False):
         body = body.encode() if isinstance(body, str) else body
-        whole = f'HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nETag: {etag}\r\n\r\n'.encode() + body
-        self.wfile.write(whole[:len(whole) // 2] if cut else whole)
+        whole = (
+            f'HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nETag: {etag}\r\n\r\n'.encode()
+            + body
+        )
+        self.wfile.write(whole[: len(whole) // 2] if cut else whole)
         self.close_connection = cut
 
 
@@ -92,12 +112,21 @@ class SmallS3(Handler):
 
     def response(self):
         body, given = self.read_body(), self.headers['authorization']
-        signed = {name: self.headers[name] for name in re.search('SignedHeaders=([^,]*)', given)[1].split(';')}
-        if given != authorization(self.command, self.path, {**signed, 'x-amz-content-sha256': hashlib.sha256(body).hexdigest()}):
+        signed = {
+            name: self.headers[name]
+            for name in re.search('SignedHeaders=([^,]*)', given)[1].split(';')
+        }
+        if given != authorization(
+            self.command,
+            self.path,
+            {**signed, 'x-amz-content-sha256': hashlib.sha256(body).hexdigest()},
+        ):
             return error(403, 'SignatureDoesNotMatch', given)
         if self.command == 'PUT' and os.path.exists('full'):
             return error(507, 'XMinioStorageFull')
-        url = urllib.parse.urlsplit(f'/{BUCKET}{self.path}' if self.headers['host'].startswith(f'{BUCKET}.') else self.path)
+        url = urllib.parse.urlsplit(
+            f'/{BUCKET}{self.path}' if self.headers['host'].startswith(f'{BUCKET}.') else self.path
+        )
         query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
         path = pathlib.Path(urllib.parse.unquote(url.path[1:]))
         if path.parts[0] != BUCKET:
@@ -124,23 +153,39 @@ class SmallS3(Handler):
             path.unlink(missing_ok=True)
             return 204, b''
         first, last = map(int, re.findall(r'\d+', self.headers['range']))
-        content = path.read_bytes()[first:last + 1]
+        content = path.read_bytes()[first : last + 1]
         return (206, content) if content else error(416, 'InvalidRange')
 
     def listing(self, query):
-        prefix, after = query['prefix'], query.get('continuation-token') or query.get('start-after', '')
+        prefix, after = (
+            query['prefix'],
+            query.get('continuation-token') or query.get('start-after', ''),
+        )
         directory = pathlib.Path(BUCKET, prefix)
-        keys = [prefix + one.name + '/' * one.is_dir() for one in (os.scandir(directory) if directory.exists() else [])]
+        keys = [
+            prefix + one.name + '/' * one.is_dir()
+            for one in (os.scandir(directory) if directory.exists() else [])
+        ]
         keys = sorted(key for key in keys if key > after)
-        page = [xml('CommonPrefixes', xml('Prefix', k)) if k[-1] == '/' else xml('Contents', xml('Key', k)) for k in keys[:self.PAGE]]
+        page = [
+            xml('CommonPrefixes', xml('Prefix', k))
+            if k[-1] == '/'
+            else xml('Contents', xml('Key', k))
+            for k in keys[: self.PAGE]
+        ]
         if len(keys) > self.PAGE:
             page += [xml('IsTruncated', 'true'), xml('NextContinuationToken', keys[self.PAGE - 1])]
         return 200, xml('ListBucketResult', *page)
 
     def multipart(self, path, query, body):
         if self.command == 'GET':
-            return 200, xml('ListMultipartUploadsResult', *(xml('Upload', xml('Key', key.read_text()), xml('UploadId', key.parent.name))
-                                                            for key in pathlib.Path('uploads').glob('*/key')))
+            return 200, xml(
+                'ListMultipartUploadsResult',
+                *(
+                    xml('Upload', xml('Key', key.read_text()), xml('UploadId', key.parent.name))
+                    for key in pathlib.Path('uploads').glob('*/key')
+                ),
+            )
         upload = pathlib.Path('uploads', query.get('uploadId') or uuid.uuid4().hex)
         if 'uploads' in query:
             self.store(upload / 'key', bytes(path.relative_to(BUCKET)))
@@ -149,7 +194,10 @@ class SmallS3(Handler):
         if self.command == 'PUT':
             return self.store(upload / query['partNumber'], body)
         if self.command == 'POST':
-            parts = [(upload / number).read_bytes() for number in re.findall(r'<PartNumber>(\d+)', body.decode())]
+            parts = [
+                (upload / number).read_bytes()
+                for number in re.findall(r'<PartNumber>(\d+)', body.decode())
+            ]
             if any(len(part) < 5 << 20 for part in parts[:-1]):
                 return error(400, 'EntityTooSmall')
             self.store(path, b''.join(parts))
@@ -162,23 +210,65 @@ class S3Server(Process):
 
     def __init__(self, host):
         super().__init__(host.work / 's3.log')
-        self.dir, self.port, self.weed = host.work / 's3', host.reserve_port(), os.environ.get('MAINSTAY_WEED')
+        self.dir, self.port, self.weed = (
+            host.work / 's3',
+            host.reserve_port(),
+            os.environ.get('MAINSTAY_WEED'),
+        )
         self.dir.mkdir()
         self.command = [sys.executable, '-m', __name__, self.dir, str(self.port)]
         if self.weed:
-            (self.dir / 's3.json').write_text(json.dumps({'identities': [
-                {'name': 'test', 'credentials': [{'accessKey': KEY_ID, 'secretKey': SECRET}], 'actions': ['Admin']}]}))
-            ports = {f'{part}.port{kind}': host.reserve_port() for part in ('master', 'volume', 'filer', 's3') for kind in ('', '.grpc')}
-            self.port, self.master = ports['s3.port'], f'127.0.0.1:{ports["master.port"]}.{ports["master.port.grpc"]}'
-            self.command = [self.weed, f'-logdir={self.dir}', 'server', '-ip=127.0.0.1', f'-dir={self.dir}', '-s3', '-s3.config=s3.json',
-                            '-s3.port.iceberg=0', '-s3.domainName=localhost', '-volume.max=50', '-master.volumeSizeLimitMB=100',
-                            *(f'-{name}={port}' for name, port in ports.items())]
+            (self.dir / 's3.json').write_text(
+                json.dumps(
+                    {
+                        'identities': [
+                            {
+                                'name': 'test',
+                                'credentials': [{'accessKey': KEY_ID, 'secretKey': SECRET}],
+                                'actions': ['Admin'],
+                            }
+                        ]
+                    }
+                )
+            )
+            ports = {
+                f'{part}.port{kind}': host.reserve_port()
+                for part in ('master', 'volume', 'filer', 's3')
+                for kind in ('', '.grpc')
+            }
+            self.port, self.master = (
+                ports['s3.port'],
+                f'127.0.0.1:{ports["master.port"]}.{ports["master.port.grpc"]}',
+            )
+            self.command = [
+                self.weed,
+                f'-logdir={self.dir}',
+                'server',
+                '-ip=127.0.0.1',
+                f'-dir={self.dir}',
+                '-s3',
+                '-s3.config=s3.json',
+                '-s3.port.iceberg=0',
+                '-s3.domainName=localhost',
+                '-volume.max=50',
+                '-master.volumeSizeLimitMB=100',
+                *(f'-{name}={port}' for name, port in ports.items()),
+            ]
 
     def call(self, method, target, body=b''):
-        headers = {'host': 's3', 'x-amz-date': time.strftime('%Y%m%dT%H%M%SZ', time.gmtime()),
-                   'x-amz-content-sha256': hashlib.sha256(body).hexdigest()}
+        headers = {
+            'host': 's3',
+            'x-amz-date': time.strftime('%Y%m%dT%H%M%SZ', time.gmtime()),
+            'x-amz-content-sha256': hashlib.sha256(body).hexdigest(),
+        }
         target = f'/{BUCKET}{target}'
-        return exchange(self.port, method, target, body, {**headers, 'authorization': authorization(method, target, headers)})
+        return exchange(
+            self.port,
+            method,
+            target,
+            body,
+            {**headers, 'authorization': authorization(method, target, headers)},
+        )
 
     def start(self):
         def serves():
@@ -186,6 +276,7 @@ class S3Server(Process):
                 if self.weed:
                     self.call('PUT', '')
                 return self.call('PUT', '/probe', b'x' * 2000)[0] == 200
+
         self.spawn(*self.command, cwd=self.dir)
         wait_until(serves, self.log)
 
@@ -193,19 +284,30 @@ class S3Server(Process):
         """Makes writes fail or succeed again. SeaweedFS gets a quota of 1 MiB, so the bucket must already be larger
         than that.
         """
+
         def took_effect():
             if self.weed:
-                script = (f'lock\ns3.bucket.quota -name={BUCKET} -op=set -sizeMB={1 if full else 9999}\n'
-                          's3.bucket.quota.enforce -apply\nunlock\n')
-                subprocess.run([self.weed, 'shell', f'-master={self.master}'], input=script.encode(), capture_output=True, check=True)
+                script = (
+                    f'lock\ns3.bucket.quota -name={BUCKET} -op=set -sizeMB={1 if full else 9999}\n'
+                    's3.bucket.quota.enforce -apply\nunlock\n'
+                )
+                subprocess.run(
+                    [self.weed, 'shell', f'-master={self.master}'],
+                    input=script.encode(),
+                    capture_output=True,
+                    check=True,
+                )
             return (self.call('PUT', '/probe', b'x' * 2000)[0] != 200) == full
+
         (self.dir / 'full').touch() if full else (self.dir / 'full').unlink(missing_ok=True)
         wait_until(took_effect, self.log)
 
 
 class Relay(Handler):
     def forward(self):
-        return exchange(self.server.behind.port, self.command, self.path, self.read_body(), dict(self.headers))
+        return exchange(
+            self.server.behind.port, self.command, self.path, self.read_body(), dict(self.headers)
+        )
 
     def response(self):
         return self.server.fault(self) or self.forward()
@@ -246,7 +348,9 @@ def fill_before_backups(member, mebibytes):
     member.start('--backup-to=')
     for i in range(mebibytes):
         value = random.Random(i).randbytes(1 << 20)
-        member.call('kv/put', {'key': encode(f'large{i}'), 'value': base64.b64encode(value).decode()})
+        member.call(
+            'kv/put', {'key': encode(f'large{i}'), 'value': base64.b64encode(value).decode()}
+        )
     member.stop()
 
 

@@ -2,6 +2,7 @@
 
 Tests backups to an S3 server that denies access, is full, drops connections, returns wrong data or is slow.
 """
+
 import collections
 import contextlib
 import os
@@ -13,7 +14,16 @@ import unittest.mock
 
 from tests.harness import main, run, self_signed_certificate, wait_until
 from tests.harness.backups import BackupCluster, metric, state
-from tests.integration.backup.s3_servers import KEYS, KEY_ID, SECRET, FaultyLink, S3TestCase, error, fill_before_backups, refuse
+from tests.integration.backup.s3_servers import (
+    KEY_ID,
+    KEYS,
+    SECRET,
+    FaultyLink,
+    S3TestCase,
+    error,
+    fill_before_backups,
+    refuse,
+)
 
 
 class S3Test(S3TestCase):
@@ -25,18 +35,27 @@ class S3Test(S3TestCase):
         self.c.configure(self.link.url, access=('--backup-credentials-file', self.credentials))
 
     def write_credentials(self, secret):
-        self.credentials.write_text(f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key={secret}\n'
-                                    '[other]\naws_secret_access_key = no\n')
+        self.credentials.write_text(
+            f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key={secret}\n'
+            '[other]\naws_secret_access_key = no\n'
+        )
 
     def test_the_contract_of_all_targets(self):
-        done = run('objstore_test', '--gtest_filter=*TargetContractTest*', env=os.environ | KEYS | {'MAINSTAY_TEST_S3_URL': self.link.url})
+        done = run(
+            'objstore_test',
+            '--gtest_filter=*TargetContractTest*',
+            env=os.environ | KEYS | {'MAINSTAY_TEST_S3_URL': self.link.url},
+        )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         self.assertRegex(done.stdout, r'OK \] .*/S3')
 
     def test_wrong_credentials_are_reported_never_printed_and_can_be_replaced(self):
         self.write_credentials('WRONG' + SECRET)
         self.m.start('--log-level=debug')
-        self.assertRegex(self.m.expect_log('"advice":"check the credentials'), 'HTTP 403 SignatureDoesNotMatch.*check the secret key')
+        self.assertRegex(
+            self.m.expect_log('"advice":"check the credentials'),
+            'HTTP 403 SignatureDoesNotMatch.*check the secret key',
+        )
         self.assertGreater(metric(self.m, 'failures_total{step="log"}'), 0)
         self.assertEqual(metric(self.m, 'age_seconds'), float('inf'))
         shown = self.c.restore_error()
@@ -44,7 +63,11 @@ class S3Test(S3TestCase):
         self.m.put({'a': '1'})
         self.write_credentials(SECRET)
         self.assertEqual(self.c.wait_until_archived(self.m), self.c.restored_state())
-        shown += self.m.log() + self.m.metrics() + pathlib.Path(f'/proc/{self.m.process.pid}/cmdline').read_text()
+        shown += (
+            self.m.log()
+            + self.m.metrics()
+            + pathlib.Path(f'/proc/{self.m.process.pid}/cmdline').read_text()
+        )
         self.assertNotRegex(shown, f'{KEY_ID}|{re.escape(SECRET)}')
 
     def test_https_with_credentials_from_the_environment(self):
@@ -90,6 +113,7 @@ class S3Test(S3TestCase):
                 request.rfile.read(int(request.headers.get('content-length', 0)) // 2)
                 raise ConnectionError
             return attempts[which] == 2 and (*request.forward(), True)
+
         self.link.fault = cut
         self.m.start()
         self.assertEqual(self.c.wait_for_backup(self.m), self.c.restored_state())
@@ -108,6 +132,7 @@ class S3Test(S3TestCase):
                 while request.rfile.read(1000) and not finished.wait(0.05):
                     pass
                 raise ConnectionError
+
         self.link.fault = trickle
         self.m.start()
         wait_until(uploading.is_set, self.m.log)
@@ -119,7 +144,9 @@ class S3Test(S3TestCase):
         self.m.start('--backup-timeout=300ms')
         self.assertTrue(self.m.wait_for_log('raise --backup-timeout'))
         self.m.stop()
-        self.link.fault = lambda request: finished.wait(0.02 + int(request.headers.get('content-length', 0)) / 5e6) and None
+        self.link.fault = lambda request: (
+            finished.wait(0.02 + int(request.headers.get('content-length', 0)) / 5e6) and None
+        )
         self.m.start()
         self.assertEqual(self.c.wait_for_backup(self.m), self.c.restored_state())
         self.assertNotIn(abandoned, self.s3.call('GET', '?uploads=')[1])
@@ -135,6 +162,7 @@ class S3Test(S3TestCase):
             if request.command == 'PUT' and '/log/' in request.path:
                 sizes.append(int(request.headers['content-length']))
                 threading.Event().wait(0.3)
+
         self.link.fault = slow
         self.assertEqual(self.c.wait_until_archived(self.m), self.c.restored_state())
         self.assertLess(max(sizes), 150000)
@@ -142,7 +170,12 @@ class S3Test(S3TestCase):
     def test_the_drill_fails_while_the_wal_cannot_be_archived(self):
         self.m.start()
         self.c.wait_until_archived(self.m)
-        self.link.fault = lambda r: r.command == 'PUT' and '/log/' in r.path and r.read_body() and error(403, 'AccessDenied')
+        self.link.fault = lambda r: (
+            r.command == 'PUT'
+            and '/log/' in r.path
+            and r.read_body()
+            and error(403, 'AccessDenied')
+        )
         self.m.put({'k': 'v'})
         wait_until(lambda: metric(self.m, 'failures_total{step="log"}') > 2, self.m.log)
         self.assertRegex(self.c.attempt('drill', '--from', self.c.url).stdout, 'later log.*FAILED')
@@ -151,11 +184,12 @@ class S3Test(S3TestCase):
         self.m.start()
         self.c.wait_until_archived(self.m)
         self.m.stop()
-        first, = self.c.backups()
+        (first,) = self.c.backups()
 
         def hide_manifest(request):
             status, body, etag = request.forward()
             return status, body.replace(f'{first}.json<'.encode(), b'hidden<'), etag
+
         self.link.fault = hide_manifest
         self.m.start('--backup-every=100ms')
         wait_until(lambda: metric(self.m, 'successes_total') > 1, self.m.log)
@@ -168,6 +202,7 @@ class S3Test(S3TestCase):
             if request.command == 'GET' and '.db.' in request.path:
                 status, body, _ = request.forward()
                 return status, body[:-1] + bytes([body[-1] ^ 1])
+
         self.link.fault = flip
         self.m.start()
         self.assertTrue(self.m.wait_for_log('is damaged: frame 0'))
@@ -177,16 +212,23 @@ class S3Test(S3TestCase):
         self.assertNotIn('has no manifest', self.m.log())
 
     def test_backups_succeed_in_a_bucket_that_forbids_deletion(self):
-        self.link.fault = lambda request: (request.command == 'DELETE' or 'uploads=' in request.path) and error(403, 'AccessDenied')
+        self.link.fault = lambda request: (
+            (request.command == 'DELETE' or 'uploads=' in request.path)
+            and error(403, 'AccessDenied')
+        )
         self.m.start('--backup-every=200ms')
         wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
         self.assertGreater(metric(self.m, 'failures_total{step="prune"}'), 0)
 
     def test_malformed_responses_fail_with_specific_errors(self):
         endless = '<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
-        for response, text in (((200, endless), 'does not end'), ((200, '<html/>'), 'the response lacks'),
-                               ((200, '<a>' * 999), 'not the XML'), ((200, ' ' * (5 << 20)), 'responded with more than'),
-                               (error(403, KEY_ID), 'HTTP 403 (hidden); check')):
+        for response, text in (
+            ((200, endless), 'does not end'),
+            ((200, '<html/>'), 'the response lacks'),
+            ((200, '<a>' * 999), 'not the XML'),
+            ((200, ' ' * (5 << 20)), 'responded with more than'),
+            (error(403, KEY_ID), 'HTTP 403 (hidden); check'),
+        ):
             self.link.fault = lambda request: response
             self.assertIn(text, self.c.restore_error())
 

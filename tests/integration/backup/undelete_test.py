@@ -2,6 +2,7 @@
 
 tests/apiserver/undelete.py tests the command under real controllers.
 """
+
 import base64
 import json
 import os
@@ -35,11 +36,14 @@ def stored(uid, owner=None, terminating=False, spec=b''):
 
 
 def custom(uid, **metadata):
-    return json.dumps({'apiVersion': 'example.com/v1', 'metadata': {'uid': uid, **metadata}}, separators=(',', ':')).encode()
+    return json.dumps(
+        {'apiVersion': 'example.com/v1', 'metadata': {'uid': uid, **metadata}},
+        separators=(',', ':'),
+    ).encode()
 
 
 def encrypted(value):
-    return b'k8s:enc:aescbc:v1:key:' + bytes(byte ^ 0x5a for byte in value)
+    return b'k8s:enc:aescbc:v1:key:' + bytes(byte ^ 0x5A for byte in value)
 
 
 def compressed(value, algorithm=1):
@@ -51,7 +55,7 @@ def compressed(value, algorithm=1):
 class UndeleteTestCase(TestCase):
     def start(self, *flags, backups=False, encrypted=False):
         self.c = self.enterContext(BackupCluster(1, encrypted))
-        self.m, = self.c.members
+        (self.m,) = self.c.members
         if not backups:
             self.c.flags = ['--unsafe-no-fsync']
         self.m.start(*flags)
@@ -61,12 +65,16 @@ class UndeleteTestCase(TestCase):
     def put(self, pairs, **options):
         for key, value in pairs.items():
             value = value.encode() if isinstance(value, str) else value
-            self.m.call('kv/put', {'key': encode(key), 'value': base64.b64encode(value).decode(), **options})
+            self.m.call(
+                'kv/put', {'key': encode(key), 'value': base64.b64encode(value).decode(), **options}
+            )
         return pairs
 
     def delete(self, *keys):
         for key in keys:
-            self.assertEqual(self.m.call('kv/deleterange', {'key': encode(key)}).get('deleted'), '1', key)
+            self.assertEqual(
+                self.m.call('kv/deleterange', {'key': encode(key)}).get('deleted'), '1', key
+            )
 
     def delete_prefix(self, prefix):
         self.m.call('kv/deleterange', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')})
@@ -80,18 +88,30 @@ class UndeleteTestCase(TestCase):
 
     def live(self, prefix='/'):
         """Returns the key-values with `prefix`, by key."""
-        kvs = self.m.call('kv/range', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')}).get('kvs', [])
+        kvs = self.m.call(
+            'kv/range', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')}
+        ).get('kvs', [])
         return {base64.b64decode(kv['key']).decode(): kv for kv in kvs}
 
     def values(self, prefix='/'):
         return {key: base64.b64decode(kv.get('value', '')) for key, kv in self.live(prefix).items()}
 
     def arguments(self, *arguments):
-        return ['--endpoints', self.m.address, f'--command-timeout={TIMEOUT_S}s', 'undelete', '--settle=0s',
-                '--scratch-dir', self.c.scratch, *map(str, arguments)]
+        return [
+            '--endpoints',
+            self.m.address,
+            f'--command-timeout={TIMEOUT_S}s',
+            'undelete',
+            '--settle=0s',
+            '--scratch-dir',
+            self.c.scratch,
+            *map(str, arguments),
+        ]
 
     def attempt(self, *arguments, stdin=subprocess.DEVNULL, **variables):
-        done = run('mainstayctl', *self.arguments(*arguments), stdin=stdin, env=ENVIRONMENT | variables)
+        done = run(
+            'mainstayctl', *self.arguments(*arguments), stdin=stdin, env=ENVIRONMENT | variables
+        )
         self.assertCountEqual(self.c.scratch.iterdir(), self.saved_plans())
         if done.returncode == 0 and '--dry-run' not in arguments:
             self.assertEqual(bool(self.saved_plans()), 'skipped keys stay' in done.stderr)
@@ -105,9 +125,13 @@ class UndeleteTestCase(TestCase):
         done = self.attempt('--yes', '-w', 'json', *arguments, **variables)
         self.assertEqual(done.returncode, 0, done.stderr)
         result = json.loads(done.stdout)
-        return result | {'restored': [one['key'] for one in result['keys'] if one['action'] == 'restore'],
-                         'skipped': {one['key']: one['reason'] for one in result['keys'] if one['action'] == 'skip'},
-                         'notes': ' '.join(result['notes'])}
+        return result | {
+            'restored': [one['key'] for one in result['keys'] if one['action'] == 'restore'],
+            'skipped': {
+                one['key']: one['reason'] for one in result['keys'] if one['action'] == 'skip'
+            },
+            'notes': ' '.join(result['notes']),
+        }
 
     def refusal(self, *arguments):
         """Expects a failure that writes nothing, and returns the output."""
@@ -137,7 +161,10 @@ class KeysTest(UndeleteTestCase):
         self.assertEqual(self.undelete('/a')['skipped'], {'/a': 'it exists'})
         self.assertEqual(self.values(), {'/a': b'newer'})
         self.assertIn('no deletion was found', self.refusal('/never'))
-        self.assertIn('mainstayctl undelete', self.c.attempt('snapshot', 'get', self.c.url, '/a', '--deleted').stderr)
+        self.assertIn(
+            'mainstayctl undelete',
+            self.c.attempt('snapshot', 'get', self.c.url, '/a', '--deleted').stderr,
+        )
 
     def test_a_prefix_gets_only_its_last_deletion_back_even_in_a_second_run(self):
         self.start('--max-txn-ops=8', '--max-request-bytes=20000')
@@ -153,12 +180,17 @@ class KeysTest(UndeleteTestCase):
         pairs |= self.put({'/p/0': b'newer'}) | {'/p/held': b'v'}
         self.m.call('lease/revoke', {'ID': 7})
         result = self.undelete('/p/', '--prefix')
-        self.assertEqual(result['skipped'], {'/p/0': 'it exists', '/p/ended': 'its lease has ended (see --drop-leases)'})
+        self.assertEqual(
+            result['skipped'],
+            {'/p/0': 'it exists', '/p/ended': 'its lease has ended (see --drop-leases)'},
+        )
         self.assertRegex(result['notes'], f'restore this plan first.* again with --at {whole}')
         self.assertEqual((self.values(), self.live()['/p/held']['lease']), (pairs, '8'))
         self.assertEqual(self.undelete('/p/', '--prefix')['restored'], [])
-        self.assertCountEqual(self.undelete('/p/', '--prefix', '--at', whole, '--drop-leases')['restored'],
-                              ['/p/ended', '/p/unwanted'])
+        self.assertCountEqual(
+            self.undelete('/p/', '--prefix', '--at', whole, '--drop-leases')['restored'],
+            ['/p/ended', '/p/unwanted'],
+        )
 
     def test_passing_over_a_newer_deletion_of_leased_keys_needs_a_revision(self):
         self.start()
@@ -168,9 +200,14 @@ class KeysTest(UndeleteTestCase):
         self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
         self.put({'/p/lock': 'v'}, lease=7)
         self.m.call('lease/revoke', {'ID': 7})
-        self.assertRegex(self.refusal('/p/', '--prefix'), f'restore /p/revoked .* WARNING: .* passed over .* --at {whole}')
+        self.assertRegex(
+            self.refusal('/p/', '--prefix'),
+            f'restore /p/revoked .* WARNING: .* passed over .* --at {whole}',
+        )
         self.assertIn('--yes does not accept', self.refusal('/p/', '--prefix', '--dry-run'))
-        self.assertEqual(self.undelete('/p/', '--prefix', '--at', whole)['restored'], ['/p/revoked'])
+        self.assertEqual(
+            self.undelete('/p/', '--prefix', '--at', whole)['restored'], ['/p/revoked']
+        )
 
     def test_a_key_that_was_deleted_twice_is_pointed_out(self):
         self.start()
@@ -178,8 +215,10 @@ class KeysTest(UndeleteTestCase):
         self.delete('/p/a')
         self.put({'/p/a': 'new', '/p/b': 'b'})
         self.delete('/p/a', '/p/b')
-        self.assertRegex(self.refusal('/p/', '--prefix', '--gap=1h'),
-                         'such as /p/b, were written during the deletion.* WARNING: .* more than once .* such as /p/a')
+        self.assertRegex(
+            self.refusal('/p/', '--prefix', '--gap=1h'),
+            'such as /p/b, were written during the deletion.* WARNING: .* more than once .* such as /p/a',
+        )
         self.undelete('/p/a')
         self.assertEqual(self.values(), {'/p/a': b'new'})
 
@@ -188,7 +227,9 @@ class KeysTest(UndeleteTestCase):
         self.put({key: 'v' for key in ('/p/a/1', '/p/a/2', '/p/b/1', '/p/b/2')})
         self.delete_prefix('/p/a/')
         self.delete_prefix('/p/b/')
-        self.assertEqual(self.undelete('/p/', '--prefix', '--dry-run')['restored'], ['/p/b/1', '/p/b/2'])
+        self.assertEqual(
+            self.undelete('/p/', '--prefix', '--dry-run')['restored'], ['/p/b/1', '/p/b/2']
+        )
         self.assertEqual(len(self.undelete('/p/', '--prefix', '--gap=1h')['restored']), 4)
 
     def test_an_oversized_key_fails_the_run_but_does_not_block_the_others(self):
@@ -215,9 +256,17 @@ class KeysTest(UndeleteTestCase):
         self.compact()
         arguments = ('/a', '--from', self.c.url, f'--dial-timeout={TIMEOUT_S}s')
         for user in ((), ('--user=app:secret',)):
-            self.assertIn('needs a --user with the root role', self.refusal(*arguments, *self.c.access, *user))
-        self.assertRegex(self.refusal(*arguments, '--user=root:hunter2'), r'^Error: \S+ is encrypted and needs --backup-key-file')
-        self.assertIn('the backups', self.undelete(*arguments, *self.c.access, '--user=root:hunter2')['source'])
+            self.assertIn(
+                'needs a --user with the root role', self.refusal(*arguments, *self.c.access, *user)
+            )
+        self.assertRegex(
+            self.refusal(*arguments, '--user=root:hunter2'),
+            r'^Error: \S+ is encrypted and needs --backup-key-file',
+        )
+        self.assertIn(
+            'the backups',
+            self.undelete(*arguments, *self.c.access, '--user=root:hunter2')['source'],
+        )
         self.assertEqual(self.values(), {'/a': b'secret'})
 
     def test_single_deletes_without_a_pause_are_one_deletion_also_across_a_compaction(self):
@@ -233,7 +282,10 @@ class KeysTest(UndeleteTestCase):
         partial = self.undelete(*prefix, '--gap=1h')
         self.assertEqual(partial['restored'], ['/p/b', '/p/c'])
         self.assertRegex(partial['notes'], 'may have begun.*backups would have had the answer')
-        self.assertEqual(self.undelete(*prefix, '--gap=1h', '--from', self.c.url)['restored'], ['/p/a', '/p/b', '/p/c'])
+        self.assertEqual(
+            self.undelete(*prefix, '--gap=1h', '--from', self.c.url)['restored'],
+            ['/p/a', '/p/b', '/p/c'],
+        )
 
     def test_a_compacted_deletion_is_found_in_an_older_backup_and_its_wal(self):
         self.start('--backup-every=1s', '--backup-keep=1000s', backups=True)
@@ -248,11 +300,17 @@ class KeysTest(UndeleteTestCase):
         for flags in ((), ('--at', first)):
             self.assertIn('the backups', self.undelete('/a', *flags, '--dry-run')['source'])
         for flags, value in (((), b'last'), (('--at', first), b'first')):
-            self.assertNotIn('"level"', self.attempt('/a', *flags, '--dry-run', '--from', self.c.url).stderr)
-            self.assertIn('the backups', self.undelete('/a', *flags, MAINSTAY_BACKUP_TO=self.c.url)['source'])
+            self.assertNotIn(
+                '"level"', self.attempt('/a', *flags, '--dry-run', '--from', self.c.url).stderr
+            )
+            self.assertIn(
+                'the backups', self.undelete('/a', *flags, MAINSTAY_BACKUP_TO=self.c.url)['source']
+            )
             self.assertEqual(self.values(), {'/a': value})
             self.delete('/a')
-        self.assertEqual(self.undelete('/a', '--at', between, '--from', self.c.url)['revision'], first)
+        self.assertEqual(
+            self.undelete('/a', '--at', between, '--from', self.c.url)['revision'], first
+        )
 
     def test_without_archived_wal_a_key_comes_from_the_last_backup_that_has_it(self):
         self.start('--backup-every=1s', '--backup-keep=1000s', '--backup-keep-log=0', backups=True)
@@ -262,9 +320,14 @@ class KeysTest(UndeleteTestCase):
         self.delete('/p/a')
         self.compact()
         for flags in ((), ('--at', saved), ('--at=-1h',)):
-            self.assertRegex(self.refusal('/p/a', *flags), 'compacted.* backups would have had the answer.* --backup-to')
+            self.assertRegex(
+                self.refusal('/p/a', *flags),
+                'compacted.* backups would have had the answer.* --backup-to',
+            )
         self.assertIn(f'add --at {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
-        self.assertIn('The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes'])
+        self.assertIn(
+            'The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes']
+        )
         self.assertEqual(self.values(), {'/p/a': b'a'})
 
     def test_backups_of_another_cluster_and_snapshot_files_are_used_only_on_request(self):
@@ -278,8 +341,14 @@ class KeysTest(UndeleteTestCase):
         self.delete('/a')
         self.compact()
         for flags in ((), ('--at', revision), ('--lineage', lineage)):
-            self.assertIn("no readable backup belongs to this cluster's lineage", self.refusal('/a', '--from', url, *flags))
-        for flags in (('--from', url, '--lineage', lineage, '--at', revision), ('--from', snapshot)):
+            self.assertIn(
+                "no readable backup belongs to this cluster's lineage",
+                self.refusal('/a', '--from', url, *flags),
+            )
+        for flags in (
+            ('--from', url, '--lineage', lineage, '--at', revision),
+            ('--from', snapshot),
+        ):
             self.undelete('/a', *flags)
             self.assertEqual(self.values(), {'/a': b'foreign'})
             self.delete('/a')
@@ -294,7 +363,9 @@ class SpaceTest(UndeleteTestCase):
         self.delete_prefix('/p/')
         self.m.call('lease/revoke', {'ID': 7})
         for flags, plans in ((('--dry-run',), 0), ((), 1)):
-            self.assertIn(f'compaction --physical {self.revision()}', self.refusal('/p/', '--prefix', *flags))
+            self.assertIn(
+                f'compaction --physical {self.revision()}', self.refusal('/p/', '--prefix', *flags)
+            )
             self.assertEqual(len(self.saved_plans()), plans)
         self.m.ctl('compaction', '--physical', str(self.revision()))
         self.assertEqual(len(self.undelete('/p/', '--prefix')['restored']), 7)
@@ -318,7 +389,9 @@ class SpaceTest(UndeleteTestCase):
         self.compact()
         self.put({'/p/b': 'newer', '/p/c': 'newer'})
         self.delete('/p/b')
-        self.assertIn('another moment or source is unfinished', self.refusal('/p/', '--prefix', '--at=2'))
+        self.assertIn(
+            'another moment or source is unfinished', self.refusal('/p/', '--prefix', '--at=2')
+        )
         self.undelete('/p/', '--prefix')
         self.assertEqual(self.values(), {'/p/c': b'newer', '/p/d': b'old'})
 
@@ -348,24 +421,37 @@ class SpaceTest(UndeleteTestCase):
 class KubernetesTest(UndeleteTestCase):
     def create_shop(self, seal=lambda value: value):
         """Creates a namespace whose pod is older than the ReplicaSet that has adopted it. Returns its objects."""
-        objects = {NAMESPACE: stored('shop'), ACCOUNT: stored('account'), POD: stored('pod', 'set'),
-                   REPLICA_SET: stored('set', 'web'), DEPLOYMENT: stored('web', 'widget'),
-                   '/registry/example.com/widgets/shop/w': custom('widget'),
-                   '/registry/services/specs/shop/web': stored('service', spec=field(3, '10.96.0.7')),
-                   '/registry/services/endpoints/shop/web': stored('endpoints')}
+        objects = {
+            NAMESPACE: stored('shop'),
+            ACCOUNT: stored('account'),
+            POD: stored('pod', 'set'),
+            REPLICA_SET: stored('set', 'web'),
+            DEPLOYMENT: stored('web', 'widget'),
+            '/registry/example.com/widgets/shop/w': custom('widget'),
+            '/registry/services/specs/shop/web': stored('service', spec=field(3, '10.96.0.7')),
+            '/registry/services/endpoints/shop/web': stored('endpoints'),
+        }
         self.seal = seal
         self.objects = self.put({key: seal(value) for key, value in objects.items()})
         return self.objects
 
     def begin_deletion(self):
-        self.put({NAMESPACE: self.seal(stored('shop', terminating=True)),
-                  POD: self.seal(stored('pod', 'set', terminating=True)),
-                  '/registry/services/endpoints/shop/web': self.seal(stored('endpoints', spec=b'emptied'))})
+        self.put(
+            {
+                NAMESPACE: self.seal(stored('shop', terminating=True)),
+                POD: self.seal(stored('pod', 'set', terminating=True)),
+                '/registry/services/endpoints/shop/web': self.seal(
+                    stored('endpoints', spec=b'emptied')
+                ),
+            }
+        )
         self.delete(ACCOUNT, DEPLOYMENT)
 
     def finish_deletion(self):
         self.put({NAMESPACE: self.seal(stored('shop', terminating=True, spec=b'conditions'))})
-        self.delete(*(key for key in self.objects if key not in (ACCOUNT, DEPLOYMENT, NAMESPACE)), NAMESPACE)
+        self.delete(
+            *(key for key in self.objects if key not in (ACCOUNT, DEPLOYMENT, NAMESPACE)), NAMESPACE
+        )
 
     def delete_shop(self):
         self.begin_deletion()
@@ -379,18 +465,43 @@ class KubernetesTest(UndeleteTestCase):
     def assert_shop_is_back(self):
         self.assertEqual(self.values(), self.objects)
         revisions = {kv['mod_revision'] for kv in self.live().values()}
-        self.assertEqual(len(revisions), len(self.objects), 'a resumed watch misses objects that share a revision')
-        self.assert_written_in_order('/registry/example.com/widgets/shop/w', DEPLOYMENT, REPLICA_SET, POD,
-                                     '/registry/services/endpoints/shop/web', NAMESPACE)
+        self.assertEqual(
+            len(revisions),
+            len(self.objects),
+            'a resumed watch misses objects that share a revision',
+        )
+        self.assert_written_in_order(
+            '/registry/example.com/widgets/shop/w',
+            DEPLOYMENT,
+            REPLICA_SET,
+            POD,
+            '/registry/services/endpoints/shop/web',
+            NAMESPACE,
+        )
 
     def test_a_namespace_comes_back_alone_as_it_was_with_owners_first_and_itself_last(self):
         self.start()
         self.create_shop()
         early, leaving = '/registry/secrets/shop/early', '/registry/replicasets/shop/leaving'
-        unrelated = self.put({key: stored(key) for key in (
-            '/registry/clusterrolebindings/shop', '/registry/example.com/shop/cluster-scoped', '/registry/pods/shop2/a',
-            '/registry/pods/other/shop', '/registry/namespaces/shop2')})
-        self.put({early: stored('early'), leaving: stored('leaving'), '/registry/pods/shop/left': stored('left', 'leaving')})
+        unrelated = self.put(
+            {
+                key: stored(key)
+                for key in (
+                    '/registry/clusterrolebindings/shop',
+                    '/registry/example.com/shop/cluster-scoped',
+                    '/registry/pods/shop2/a',
+                    '/registry/pods/other/shop',
+                    '/registry/namespaces/shop2',
+                )
+            }
+        )
+        self.put(
+            {
+                early: stored('early'),
+                leaving: stored('leaving'),
+                '/registry/pods/shop/left': stored('left', 'leaving'),
+            }
+        )
         whole = self.revision()
         self.delete(early)
         self.put({leaving: stored('leaving', terminating=True)})
@@ -398,22 +509,39 @@ class KubernetesTest(UndeleteTestCase):
         self.assertIn('still terminating', self.refusal('--namespace', 'shop'))
         self.delete(*unrelated, leaving, '/registry/pods/shop/left')
         self.finish_deletion()
-        self.assertIn('covers several Kubernetes resources', self.refusal('/registry/', '--prefix', '--at', whole))
+        self.assertIn(
+            'covers several Kubernetes resources',
+            self.refusal('/registry/', '--prefix', '--at', whole),
+        )
         self.assertIn('its namespace is deleted; use --namespace shop', self.refusal(POD))
         result = self.undelete('--namespace', 'shop')
         self.assert_shop_is_back()
-        self.assertEqual(result['skipped'], {early: 'it was deleted before the namespace',
-                                             leaving: 'it was already being deleted at that moment',
-                                             '/registry/pods/shop/left': 'its owner is not restored'})
+        self.assertEqual(
+            result['skipped'],
+            {
+                early: 'it was deleted before the namespace',
+                leaving: 'it was already being deleted at that moment',
+                '/registry/pods/shop/left': 'its owner is not restored',
+            },
+        )
         self.assertRegex(result['notes'], f'restore this plan first.* again with --at {whole}')
         self.delete(POD)
-        self.assertEqual(self.undelete('--namespace', 'shop')['skipped'][POD], 'the namespace is already restored')
+        self.assertEqual(
+            self.undelete('--namespace', 'shop')['skipped'][POD],
+            'the namespace is already restored',
+        )
 
     def test_the_advised_second_run_adds_earlier_objects_and_keeps_the_newest_values(self):
         self.start()
         early, secret = '/registry/configmaps/shop/early', '/registry/secrets/shop/password'
         aggregated = '/registry/wardle.example.com/wardle.example.com/flunders/shop/f'
-        objects = self.put({NAMESPACE: stored('shop'), early: stored('early'), secret: stored('secret', spec=b'old')})
+        objects = self.put(
+            {
+                NAMESPACE: stored('shop'),
+                early: stored('early'),
+                secret: stored('secret', spec=b'old'),
+            }
+        )
         self.delete(early)
         objects |= self.put({secret: stored('secret', spec=b'rotated'), aggregated: custom('f')})
         self.put({NAMESPACE: stored('shop', terminating=True)})
@@ -425,7 +553,11 @@ class KubernetesTest(UndeleteTestCase):
         self.assertEqual(self.values(), objects)
 
     def test_a_namespace_comes_back_in_a_compressed_or_unknown_encoding(self):
-        for seal in (compressed, lambda value: compressed(value, algorithm=9), lambda value: b'\xff' + value):
+        for seal in (
+            compressed,
+            lambda value: compressed(value, algorithm=9),
+            lambda value: b'\xff' + value,
+        ):
             self.start()
             self.create_shop(seal)
             self.delete_shop()
@@ -441,7 +573,10 @@ class KubernetesTest(UndeleteTestCase):
             self.delete(orphan)
             self.assertIn('its namespace is deleted', self.refusal(orphan))
             for prefix in (root, root[:3]):
-                self.assertIn('covers several Kubernetes resources', self.refusal(prefix, '--prefix', '--gap=0s'))
+                self.assertIn(
+                    'covers several Kubernetes resources',
+                    self.refusal(prefix, '--prefix', '--gap=0s'),
+                )
             self.delete(pod)
             self.assertEqual(self.undelete(pod)['restored'], [pod])
         self.delete(*self.put({NAMESPACE: stored('shop')}), '/registry/b.example.com/pods/shop/a')
@@ -452,8 +587,14 @@ class KubernetesTest(UndeleteTestCase):
         events = {f'/registry/events/shop/{name}': stored(name) for name in 'abc'}
         self.delete(*self.put({NAMESPACE: stored('shop'), **events}))
         self.put({'/registry/events/shop/c': stored('new')})
-        self.assertEqual(self.attempt('-n', 'shop', '--dry-run').stdout.split('\n\n')[0].splitlines(),
-                         [f'restore  {NAMESPACE}', 'restore  2 Events', 'skip     1 Event: a new object has the same name'])
+        self.assertEqual(
+            self.attempt('-n', 'shop', '--dry-run').stdout.split('\n\n')[0].splitlines(),
+            [
+                f'restore  {NAMESPACE}',
+                'restore  2 Events',
+                'skip     1 Event: a new object has the same name',
+            ],
+        )
 
     def test_the_plan_admits_that_a_compaction_hides_the_minute_before_the_namespace(self):
         self.start()
@@ -466,7 +607,10 @@ class KubernetesTest(UndeleteTestCase):
 
     def test_a_namespace_that_may_be_another_one_is_filled_only_at_a_chosen_revision(self):
         binding = '/registry/rolebindings/shop/admin'
-        for seal, reason in ((lambda value: value, 'WARNING: The namespace was created again'), (encrypted, 'UID cannot be read')):
+        for seal, reason in (
+            (lambda value: value, 'WARNING: The namespace was created again'),
+            (encrypted, 'UID cannot be read'),
+        ):
             self.start()
             self.put({NAMESPACE: seal(stored('shop')), binding: seal(stored('binding'))})
             whole = self.revision()
@@ -479,7 +623,9 @@ class KubernetesTest(UndeleteTestCase):
     def test_a_missing_object_that_the_restored_namespace_owns_is_a_failure(self):
         self.start()
         policy = '/registry/networkpolicies/shop/deny'
-        objects = self.put({NAMESPACE: stored('shop'), policy: stored('deny', ('Namespace', 'shop', 'shop'))})
+        objects = self.put(
+            {NAMESPACE: stored('shop'), policy: stored('deny', ('Namespace', 'shop', 'shop'))}
+        )
         whole = self.revision()
         self.delete(NAMESPACE, policy)
         self.put({NAMESPACE: objects[NAMESPACE]})  # This is what an interrupted run leaves.
@@ -489,17 +635,41 @@ class KubernetesTest(UndeleteTestCase):
 
     def test_a_volume_is_skipped_if_kubernetes_could_destroy_its_disk(self):
         self.start()
-        self.put({f'/registry/persistentvolumeclaims/shop/{name}': stored(uid) for name, uid in (('bound', 'bound'), ('replaced', 'new'))})
-        volumes = {name: stored(name, spec=field(4, field(2, 'shop') + field(3, name) + field(4, name)) + field(5, policy))
-                   for name, policy in (('bound', 'Delete'), ('retained', 'Retain'), ('lost', 'Delete'), ('replaced', 'Delete'))}
-        volumes |= {'unbound': stored('unbound', spec=field(5, 'Delete')), 'sealed': encrypted(volumes['lost'])}
+        self.put(
+            {
+                f'/registry/persistentvolumeclaims/shop/{name}': stored(uid)
+                for name, uid in (('bound', 'bound'), ('replaced', 'new'))
+            }
+        )
+        volumes = {
+            name: stored(
+                name,
+                spec=field(4, field(2, 'shop') + field(3, name) + field(4, name))
+                + field(5, policy),
+            )
+            for name, policy in (
+                ('bound', 'Delete'),
+                ('retained', 'Retain'),
+                ('lost', 'Delete'),
+                ('replaced', 'Delete'),
+            )
+        }
+        volumes |= {
+            'unbound': stored('unbound', spec=field(5, 'Delete')),
+            'sealed': encrypted(volumes['lost']),
+        }
         prefix = '/registry/persistentvolumes/'
         self.put({prefix + name: value for name, value in volumes.items()})
         whole = self.revision()
         self.delete_prefix(prefix)
         result = self.undelete(prefix, '--prefix', '--at', whole)
-        self.assertCountEqual(self.values(prefix), [prefix + name for name in ('bound', 'retained', 'unbound')])
-        self.assertIn('undelete /registry/persistentvolumeclaims/shop/lost first', result['skipped'][prefix + 'lost'])
+        self.assertCountEqual(
+            self.values(prefix), [prefix + name for name in ('bound', 'retained', 'unbound')]
+        )
+        self.assertIn(
+            'undelete /registry/persistentvolumeclaims/shop/lost first',
+            result['skipped'][prefix + 'lost'],
+        )
 
     def test_a_prefix_must_contain_the_whole_directory_of_a_resource(self):
         self.start()
@@ -508,7 +678,9 @@ class KubernetesTest(UndeleteTestCase):
         self.delete(binding)
         for prefix in ('/registry/c', '/registry/clusterrolebindings'):
             self.assertIn('covers several Kubernetes resources', self.refusal(prefix, '--prefix'))
-        self.assertEqual(self.undelete('/registry/clusterrolebindings/r', '--prefix')['restored'], [binding])
+        self.assertEqual(
+            self.undelete('/registry/clusterrolebindings/r', '--prefix')['restored'], [binding]
+        )
 
     def test_a_deletion_that_began_before_the_compaction_is_completed_from_the_backups(self):
         for seal in (lambda value: value, encrypted):
@@ -526,10 +698,18 @@ class KubernetesTest(UndeleteTestCase):
         self.start()
         self.create_shop()
         self.delete_shop()
-        command = self.c.spawn('mainstayctl', *self.arguments('--namespace=shop', '--yes', '--settle=1h'), env=ENVIRONMENT)
-        self.assertEqual(list(wait_until(self.live, command.log)), ['/registry/example.com/widgets/shop/w'])
+        command = self.c.spawn(
+            'mainstayctl',
+            *self.arguments('--namespace=shop', '--yes', '--settle=1h'),
+            env=ENVIRONMENT,
+        )
+        self.assertEqual(
+            list(wait_until(self.live, command.log)), ['/registry/example.com/widgets/shop/w']
+        )
         command.kill()
-        self.assertIn(f'interrupted, run the command again with --at {len(self.objects) + 1}.', command.log())
+        self.assertIn(
+            f'interrupted, run the command again with --at {len(self.objects) + 1}.', command.log()
+        )
         wait_until(lambda: list(self.c.scratch.iterdir()) == self.saved_plans())
         self.compact()
         self.assertFalse(self.undelete('--namespace', 'shop')['needs_stopped_controllers'])
@@ -539,7 +719,11 @@ class KubernetesTest(UndeleteTestCase):
         """Runs the command, and calls `action` after it has written `first_key` and before it writes another stage."""
         before = set(self.live())
         for seconds in (1, 4, 16):  # A slow machine may miss the pause between the stages.
-            command = self.c.spawn('mainstayctl', *self.arguments('--yes', f'--settle={seconds}s', *arguments), env=ENVIRONMENT)
+            command = self.c.spawn(
+                'mainstayctl',
+                *self.arguments('--yes', f'--settle={seconds}s', *arguments),
+                env=ENVIRONMENT,
+            )
             wait_until(lambda: first_key in self.live(), command.log)
             command.pause()
             if set(self.live()) - before == {first_key}:
@@ -554,7 +738,9 @@ class KubernetesTest(UndeleteTestCase):
 
     def test_an_object_that_a_controller_deletes_meanwhile_is_written_again_or_reported(self):
         self.start()
-        objects = self.put({NAMESPACE: stored('shop'), REPLICA_SET: stored('set'), POD: stored('pod', 'set')})
+        objects = self.put(
+            {NAMESPACE: stored('shop'), REPLICA_SET: stored('set'), POD: stored('pod', 'set')}
+        )
         arguments = ('--namespace=shop', '--at', self.revision(), '--controllers-stopped')
         self.delete(*objects)
         code, log = self.interfere(arguments, REPLICA_SET, lambda: self.delete(REPLICA_SET))
@@ -565,50 +751,108 @@ class KubernetesTest(UndeleteTestCase):
 
     def test_a_recreated_namespace_is_filled_only_while_the_controller_manager_is_stopped(self):
         self.start()
-        objects = self.put({NAMESPACE: stored('shop'), ACCOUNT: stored('account'), REPLICA_SET: stored('set'), POD: stored('pod', 'set')})
+        objects = self.put(
+            {
+                NAMESPACE: stored('shop'),
+                ACCOUNT: stored('account'),
+                REPLICA_SET: stored('set'),
+                POD: stored('pod', 'set'),
+            }
+        )
         self.delete(*reversed(objects))
         whole = self.revision() - len(objects)
         objects |= self.put({NAMESPACE: stored('new shop'), ACCOUNT: stored('new account')})
         arguments = ('--namespace=shop', '--at', whole)
-        self.assertIn('kube-controller-manager must be stopped', self.attempt(*arguments, '--dry-run').stdout)
+        self.assertIn(
+            'kube-controller-manager must be stopped', self.attempt(*arguments, '--dry-run').stdout
+        )
         self.assertIn('has no leader Lease', self.refusal(*arguments))
         self.put({MANAGER_LEASE: stored('lease', spec=field(2, 3600))})
         self.assertIn('still holds its leader Lease', self.refusal(*arguments, '--wait=0s'))
         objects |= self.put({MANAGER_LEASE: stored('lease', spec=field(2, 1))})
-        code, log = self.interfere(arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]}))
+        code, log = self.interfere(
+            arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]})
+        )
         self.assertEqual((code, POD in self.live()), (1, False))
         self.assertIn('kube-controller-manager has started again', log)
         self.assertIn(f'To finish, run the command again with --at {whole}.', log)
-        self.assertEqual(self.undelete(*arguments)['skipped'][ACCOUNT], 'a new object has the same name')
+        self.assertEqual(
+            self.undelete(*arguments)['skipped'][ACCOUNT], 'a new object has the same name'
+        )
         self.assertEqual(self.values(), objects)
 
     def test_taken_addresses_and_lost_volumes_are_reported(self):
         self.start()
         self.create_shop()
-        self.objects |= self.put({
-            '/registry/services/specs/shop/port': stored('port', spec=field(1, field(5, 30080)) + field(3, '10.96.0.8')),
-            '/registry/services/specs/shop/headless': stored('headless', spec=field(3, 'None')),
-            '/registry/persistentvolumeclaims/shop/kept': stored('kept', spec=field(3, 'pv-kept')),
-            '/registry/persistentvolumeclaims/shop/taken': stored('taken', spec=field(3, 'pv-taken')),
-            '/registry/persistentvolumeclaims/shop/lost': stored('lost', spec=field(3, 'pv-lost'))})
+        self.objects |= self.put(
+            {
+                '/registry/services/specs/shop/port': stored(
+                    'port', spec=field(1, field(5, 30080)) + field(3, '10.96.0.8')
+                ),
+                '/registry/services/specs/shop/headless': stored('headless', spec=field(3, 'None')),
+                '/registry/persistentvolumeclaims/shop/kept': stored(
+                    'kept', spec=field(3, 'pv-kept')
+                ),
+                '/registry/persistentvolumeclaims/shop/taken': stored(
+                    'taken', spec=field(3, 'pv-taken')
+                ),
+                '/registry/persistentvolumeclaims/shop/lost': stored(
+                    'lost', spec=field(3, 'pv-lost')
+                ),
+            }
+        )
         self.delete_shop()
-        self.put({'/registry/services/specs/other/a': stored('a', spec=field(3, '10.96.0.7') + field(1, field(5, 30080))),
-                  '/registry/services/specs/other/b': stored('b', spec=field(3, 'None')),
-                  '/registry/persistentvolumes/pv-kept': stored('pv', spec=field(4, field(4, 'kept'))),
-                  '/registry/persistentvolumes/pv-taken': stored('pv', spec=field(4, field(4, 'another')))})
+        self.put(
+            {
+                '/registry/services/specs/other/a': stored(
+                    'a', spec=field(3, '10.96.0.7') + field(1, field(5, 30080))
+                ),
+                '/registry/services/specs/other/b': stored('b', spec=field(3, 'None')),
+                '/registry/persistentvolumes/pv-kept': stored(
+                    'pv', spec=field(4, field(4, 'kept'))
+                ),
+                '/registry/persistentvolumes/pv-taken': stored(
+                    'pv', spec=field(4, field(4, 'another'))
+                ),
+            }
+        )
         result = self.undelete('--namespace', 'shop')
-        self.assertEqual(result['skipped'], {'/registry/services/specs/shop/web': 'its cluster IP 10.96.0.7 now belongs to other/a',
-                                             '/registry/services/specs/shop/port': 'its node port 30080 now belongs to other/a'})
-        for advice in ('undelete /registry/persistentvolumes/pv-lost', 'pv-taken is no longer reserved', 'widgets.example.com is missing'):
+        self.assertEqual(
+            result['skipped'],
+            {
+                '/registry/services/specs/shop/web': 'its cluster IP 10.96.0.7 now belongs to other/a',
+                '/registry/services/specs/shop/port': 'its node port 30080 now belongs to other/a',
+            },
+        )
+        for advice in (
+            'undelete /registry/persistentvolumes/pv-lost',
+            'pv-taken is no longer reserved',
+            'widgets.example.com is missing',
+        ):
             self.assertIn(advice, result['notes'])
         self.assertNotIn('kept', result['notes'])
 
     def test_single_objects_do_not_come_back_terminating_under_any_etcd_prefix(self):
         self.start()
-        pod, widget, sealed = '/k/pods/shop/a', '/k/example.com/widgets/shop/w', '/k/pods/shop/sealed'
-        objects = self.put({'/k/namespaces/shop': stored('shop'), pod: stored('a'), widget: custom('w', deletionTimestamp=None)})
-        self.put({pod: stored('a', terminating=True), widget: custom('w', deletionTimestamp='2026-01-01T00:00:00Z'),
-                  sealed: encrypted(stored('sealed', terminating=True))})
+        pod, widget, sealed = (
+            '/k/pods/shop/a',
+            '/k/example.com/widgets/shop/w',
+            '/k/pods/shop/sealed',
+        )
+        objects = self.put(
+            {
+                '/k/namespaces/shop': stored('shop'),
+                pod: stored('a'),
+                widget: custom('w', deletionTimestamp=None),
+            }
+        )
+        self.put(
+            {
+                pod: stored('a', terminating=True),
+                widget: custom('w', deletionTimestamp='2026-01-01T00:00:00Z'),
+                sealed: encrypted(stored('sealed', terminating=True)),
+            }
+        )
         self.assertIn('still being deleted', self.refusal(pod, '--etcd-prefix=k'))
         self.put({pod: stored('a', terminating=True, spec=b'stopped')})
         self.delete(sealed, pod, widget)

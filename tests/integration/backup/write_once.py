@@ -1,18 +1,25 @@
 """A FaultyLink that makes the bucket behind it write-once, as a retention policy without versioning does."""
+
 import collections
 import threading
 import time
 
 from tests.integration.backup.s3_servers import FaultyLink, Relay, error
 
-GOOGLE, CLOUDFLARE, ALIBABA = (403, 'RetentionPolicyNotMet'), (409, 'ObjectLockedByBucketPolicy'), (409, 'FileImmutable')
+GOOGLE, CLOUDFLARE, ALIBABA = (
+    (403, 'RetentionPolicyNotMet'),
+    (409, 'ObjectLockedByBucketPolicy'),
+    (409, 'FileImmutable'),
+)
 NO_REASON = 403, 'AccessDenied'
 
 
 class WriteOnceRelay(Relay):
     def forward(self):
         link, (name, _, query) = self.server, self.path.partition('?')
-        stores = (self.command == 'PUT' and not query) or (self.command == 'POST' and 'uploadId=' in query)
+        stores = (self.command == 'PUT' and not query) or (
+            self.command == 'POST' and 'uploadId=' in query
+        )
         if not stores and (self.command != 'DELETE' or query):
             return super().forward()
         with link.locks[hash(name) % len(link.locks)]:

@@ -5,6 +5,7 @@ remedy. A member of a three-member cluster must recover all data by itself. Some
 instead of damaging a file, some kill the member during startup, and some begin with a restore that is killed and
 repeated.
 """
+
 import argparse
 import collections
 import random
@@ -23,7 +24,10 @@ def used_part(path):
     try:
         with open(path, 'rb') as file:
             return file.read(USED_BYTES_MAX).rstrip(b'\0')
-    except (FileNotFoundError, PermissionError):  # The running member replaced the file, or an earlier round damaged it.
+    except (
+        FileNotFoundError,
+        PermissionError,
+    ):  # The running member replaced the file, or an earlier round damaged it.
         return b''
 
 
@@ -32,7 +36,11 @@ def files_of(member):
     root = member.dir / 'member'
     current = root / 'store.current'
     store = root / (current.read_text().split()[0] if current.exists() else 'store')
-    paths = [p for p in [*root.iterdir(), *store.iterdir(), *member.wal_segments()] if p.is_file() and p.suffix != '.tmp']
+    paths = [
+        p
+        for p in [*root.iterdir(), *store.iterdir(), *member.wal_segments()]
+        if p.is_file() and p.suffix != '.tmp'
+    ]
     return {path: content for path in sorted(paths) if (content := used_part(path))}
 
 
@@ -54,14 +62,22 @@ def damage(rng, member, earlier):
     else:
         size = rng.choice([512, 4096])
         blocks = range(0, len(new), size)
-        changed = [at for at in blocks if old[at:at + size] != new[at:at + size]]
+        changed = [at for at in blocks if old[at : at + size] != new[at : at + size]]
         with open(path, 'r+b') as file:
             if damage_kind == 'cut':
                 file.truncate(rng.randrange(len(new)))
             else:
-                at = file.seek(rng.choice(changed if damage_kind == 'stale' and changed else blocks))
-                block = b'' if damage_kind == 'zeroed' else old[at:at + size] if changed else rng.randbytes(size)
-                file.write(block.ljust(size, b'\0')[:len(new) - at])
+                at = file.seek(
+                    rng.choice(changed if damage_kind == 'stale' and changed else blocks)
+                )
+                block = (
+                    b''
+                    if damage_kind == 'zeroed'
+                    else old[at : at + size]
+                    if changed
+                    else rng.randbytes(size)
+                )
+                file.write(block.ljust(size, b'\0')[: len(new) - at])
     return re.sub(r'^[-0-9a-f]+\.|-\d+$', '', path.name), damage_kind
 
 
@@ -89,9 +105,14 @@ def one_round(rng, cluster, written):
     """Returns the kind of file, the kind of damage, and the outcome. `written` holds all acknowledged writes in
     order.
     """
+
     def write():
         for _ in range(rng.randint(1, 12)):
-            written.update(member.put({f'k{len(written)}': rng.randbytes(rng.choice([10, 10, 500, 4000])).hex()}))
+            written.update(
+                member.put(
+                    {f'k{len(written)}': rng.randbytes(rng.choice([10, 10, 500, 4000])).hex()}
+                )
+            )
 
     member, alone = rng.choice(cluster.members), len(cluster.members) == 1
     write()
@@ -136,7 +157,9 @@ def restart_and_check(rng, member, alone, written):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('bin_dir')
-    parser.add_argument('--rounds', type=int, default=1000, help='number of rounds for each cluster size')
+    parser.add_argument(
+        '--rounds', type=int, default=1000, help='number of rounds for each cluster size'
+    )
     parser.add_argument('--members', type=int, nargs='+', default=[1, 3])
     parser.add_argument('--seed', type=int, default=1)
     options = parser.parse_args()
@@ -147,7 +170,9 @@ def main():
         while len(results) < options.rounds:
             with Cluster(size) as cluster:
                 cluster.members[0].launch()
-                kill_soon(rng, cluster.members[0].process, 0.1)  # Interrupts the very first startup.
+                kill_soon(
+                    rng, cluster.members[0].process, 0.1
+                )  # Interrupts the very first startup.
                 cluster.start()
                 written = {}
                 for _ in range(min(ROUNDS_PER_CLUSTER, options.rounds - len(results))):
@@ -157,7 +182,11 @@ def main():
         print(f'{size} member(s), {len(results)} rounds')
         for column, title in enumerate(['file', 'damage', 'outcome']):
             counts = collections.Counter(result[column] for result in results)
-            print(f'  {title}:', '; '.join(f'{name} {count}' for name, count in counts.most_common()), flush=True)
+            print(
+                f'  {title}:',
+                '; '.join(f'{name} {count}' for name, count in counts.most_common()),
+                flush=True,
+            )
 
 
 if __name__ == '__main__':

@@ -2,6 +2,7 @@
 
 Tests how real members handle operator mistakes and damaged data directories.
 """
+
 import base64
 import contextlib
 import http.client
@@ -11,7 +12,17 @@ import random
 import shutil
 import tarfile
 
-from tests.harness import TestCase, check_output, encode, http2, main, paused, run, start_together, wait_until
+from tests.harness import (
+    TestCase,
+    check_output,
+    encode,
+    http2,
+    main,
+    paused,
+    run,
+    start_together,
+    wait_until,
+)
 from tests.harness.member_state import crc32c_update, files, revision
 
 
@@ -31,13 +42,16 @@ def repair_wal(member, *flags):
 
 def stall_range(member):
     """Requests all keys over gRPC, but never extends the initial flow-control window of 65,535 bytes."""
-    _, response = member.send_raw(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/Range', bytes([0x0a, 1, 0, 0x12, 1, 0])))
+    _, response = member.send_raw(
+        http2.HANDSHAKE
+        + http2.grpc_call(1, '/etcdserverpb.KV/Range', bytes([0x0A, 1, 0, 0x12, 1, 0]))
+    )
     assert len(response.read(32768)) == 32768
 
 
 class DiskFaultTest(TestCase):
     def killed_member(self):
-        member, = self.cluster(1).start()
+        (member,) = self.cluster(1).start()
         written = member.put(pairs('k', 150))
         member.kill()
         return member, written
@@ -47,7 +61,9 @@ class DiskFaultTest(TestCase):
         segment = member.wal_segments()[-1]
         zero_a_block(segment)
         self.assertRegex(repair_wal(member, '--dry-run'), r'Lost: +entries \d+ to \d+')
-        self.assertRegex(member.startup_error(), f'{segment} at offset .* may be lost.*mainstayutl log repair')
+        self.assertRegex(
+            member.startup_error(), f'{segment} at offset .* may be lost.*mainstayutl log repair'
+        )
         repair_wal(member)
         self.assertTrue(segment.with_suffix('.wal.damaged').exists())
         member.start()
@@ -93,7 +109,7 @@ class DiskFaultTest(TestCase):
 
     def test_two_processes_cannot_share_a_wal_directory(self):
         member, written = self.killed_member()
-        twin, = self.cluster(1).members
+        (twin,) = self.cluster(1).members
         shutil.copytree(member.dir, twin.dir)
         member.start()
         self.assertIn('in use by another process', twin.startup_error('--wal-dir', member.wal))
@@ -101,11 +117,17 @@ class DiskFaultTest(TestCase):
 
     def test_a_copy_of_another_members_data_directory_is_rejected(self):
         leader, follower, _ = self.cluster(3).start()
-        wait_until(lambda: (leader.dir / 'member' / 'members.copy').read_text().count('clientURLs') == 3, leader.log)
+        wait_until(
+            lambda: (leader.dir / 'member' / 'members.copy').read_text().count('clientURLs') == 3,
+            leader.log,
+        )
         leader.stop()
         follower.lose_disk()
         shutil.copytree(leader.dir, follower.dir)
-        self.assertRegex(follower.startup_error(), f'directory of member {leader.name} .* flags are those of member {follower.name}')
+        self.assertRegex(
+            follower.startup_error(),
+            f'directory of member {leader.name} .* flags are those of member {follower.name}',
+        )
 
     def test_the_cluster_recovers_when_damage_to_all_stores_is_undone(self):
         members = self.cluster(3).start()
@@ -122,7 +144,9 @@ class DiskFaultTest(TestCase):
             (store / 'away').rename(store / 'CURRENT')
         self.assertEqual(members[0].cluster.start()[0].contents(), written)
 
-    def test_a_faulty_store_cancels_watches_snapshots_and_stalled_readers_but_keeps_lock_waiters(self):
+    def test_a_faulty_store_cancels_watches_snapshots_and_stalled_readers_but_keeps_lock_waiters(
+        self,
+    ):
         leader, follower, other = self.cluster(3).start()
         # Write more data than the socket buffers hold, so that the snapshot and the range below
         # stall while their clients do not read.
@@ -133,7 +157,9 @@ class DiskFaultTest(TestCase):
         follower.restart()
         waiter = follower.begin_call('lock/lock', {'name': encode('lock')})
         wait_until(lambda: revision(leader) > before, leader.log)
-        wait_until(lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log)
+        wait_until(
+            lambda: '\netcd_debugging_mvcc_watcher_total 2\n' in follower.metrics(), follower.log
+        )
         watch = follower.begin_call('watch', {'create_request': {'key': encode('k')}}).getresponse()
         self.assertIn(b'"created":true', watch.readline())
         snapshot = follower.begin_call('maintenance/snapshot', {}).getresponse()
@@ -146,7 +172,9 @@ class DiskFaultTest(TestCase):
             # notices. The stalled snapshot and range streams have already passed that value, but the
             # follower must cancel them anyway.
             zero_a_block(min(follower.dir.rglob('*.rec')))
-            follower.begin_call('kv/range', {'key': encode('first'), 'serializable': True}).getresponse()
+            follower.begin_call(
+                'kv/range', {'key': encode('first'), 'serializable': True}
+            ).getresponse()
             wait_until(lambda: follower.metric('mainstay_store_faulty') == 1, follower.log)
             self.assertIn(b'store is faulty and being replaced', watch.readline())
             self.assertIn(b'store is faulty and being replaced', snapshot.readlines()[-1][:200])
@@ -202,11 +230,15 @@ class DiskFaultTest(TestCase):
             for member in cluster.members:
                 member.lose_disk()
             if odd_snapshot:
-                check_output('mainstayutl', 'snapshot', 'restore', odd_snapshot, *odd.identity_flags())
+                check_output(
+                    'mainstayutl', 'snapshot', 'restore', odd_snapshot, *odd.identity_flags()
+                )
             odd.launch()
             self.assertTrue(odd.wait_for_log('added remote peer'))
             for member in restored:
-                check_output('mainstayutl', 'snapshot', 'restore', snapshots[1], *member.identity_flags())
+                check_output(
+                    'mainstayutl', 'snapshot', 'restore', snapshots[1], *member.identity_flags()
+                )
                 member.launch()
             self.assertTrue(odd.wait_for_log('began with different data'))
             self.assertTrue(restored[0].wait_ready())
@@ -228,22 +260,34 @@ class DiskFaultTest(TestCase):
             member.stop()
         for member in restored:
             shutil.rmtree(member.dir)
-            check_output('mainstayutl', 'snapshot', 'restore', snapshot, *member.identity_flags(),
-                         '--bump-revision=1000000000', '--mark-compacted')
+            check_output(
+                'mainstayutl',
+                'snapshot',
+                'restore',
+                snapshot,
+                *member.identity_flags(),
+                '--bump-revision=1000000000',
+                '--mark-compacted',
+            )
         start_together(restored)
         written = saved | restored[0].put(pairs('new', 20))
         new_id = restored[0].lineage_id()
         self.assertNotEqual(new_id, old_id)
         old.launch()
         self.assertTrue(old.wait_for_log('refusing a member of another lineage'))
-        self.assertRegex(old.log(), f'{old_id}, bootstrapped.*{new_id}, restored.*--initial-cluster-state existing')
+        self.assertRegex(
+            old.log(),
+            f'{old_id}, bootstrapped.*{new_id}, restored.*--initial-cluster-state existing',
+        )
         old.stop()
         # Delete the file with the lineage ID, which tells a cluster apart from its restored copies.
         # The directory then looks as if etcd had written it.
         (old.dir / 'member' / 'history').unlink()
         old.launch()
         self.assertTrue(old.wait_for_log('but never in the lineage of the other'))
-        wait_until(lambda: 'mainstay_history_refused_peers 1' in restored[0].metrics(), restored[0].log)
+        wait_until(
+            lambda: 'mainstay_history_refused_peers 1' in restored[0].metrics(), restored[0].log
+        )
         self.assertEqual(restored[0].contents(), written)
         old.stop()
         shutil.rmtree(old.dir)
@@ -259,23 +303,43 @@ class DiskFaultTest(TestCase):
         self.assertEqual(len({member.lineage_id() for member in cluster.start()}), 1)
 
     def test_promotion_through_the_peer_port_requires_root(self):
-        member, = self.cluster(1, '--bcrypt-cost=4').start()
+        (member,) = self.cluster(1, '--bcrypt-cost=4').start()
         member.enable_auth()
         member.log_in()
-        named = {'X-Server-From': f"{int(member.call('maintenance/status', {})['leader']):x}"}
-        for headers, status in ({}, 500), ({'Authorization': 'forged.1'}, 500), (named, 500), (member.headers, 404):
-            with contextlib.closing(http.client.HTTPConnection(member.peer_url.removeprefix('http://'))) as peer:
+        named = {'X-Server-From': f'{int(member.call("maintenance/status", {})["leader"]):x}'}
+        for headers, status in (
+            ({}, 500),
+            ({'Authorization': 'forged.1'}, 500),
+            (named, 500),
+            (member.headers, 404),
+        ):
+            with contextlib.closing(
+                http.client.HTTPConnection(member.peer_url.removeprefix('http://'))
+            ) as peer:
                 peer.request('POST', '/members/promote/1', headers=headers)
                 self.assertEqual(peer.getresponse().status, status)
 
     def test_a_frozen_member_is_reported_inactive_and_named_when_it_blocks_a_removal(self):
         leader, frozen, follower = self.cluster(3).start()
-        ids = {m['name']: f"{int(m['ID']):x}" for m in leader.call('cluster/member/list', {'linearizable': True})['members']}
-        gauge = f'etcd_network_active_peers{{Local="{ids[leader.name]}",Remote="{ids[frozen.name]}"}}'
+        ids = {
+            m['name']: f'{int(m["ID"]):x}'
+            for m in leader.call('cluster/member/list', {'linearizable': True})['members']
+        }
+        gauge = (
+            f'etcd_network_active_peers{{Local="{ids[leader.name]}",Remote="{ids[frozen.name]}"}}'
+        )
         wait_until(lambda: f'{gauge} 1' in leader.metrics(), leader.log)
         frozen.pause()
         wait_until(lambda: f'{gauge} 0' in leader.metrics(), leader.log)
-        removal = run('mainstayctl', '--endpoints', leader.address, '--command-timeout=60s', 'member', 'remove', ids[follower.name])
+        removal = run(
+            'mainstayctl',
+            '--endpoints',
+            leader.address,
+            '--command-timeout=60s',
+            'member',
+            'remove',
+            ids[follower.name],
+        )
         cause = f'member {frozen.name} ({ids[frozen.name]}) is not responding'
         self.assertIn('Error: etcdserver: unhealthy cluster: ', removal.stderr)
         self.assertIn(cause, removal.stderr)
@@ -283,7 +347,12 @@ class DiskFaultTest(TestCase):
 
     def test_an_unreadable_directory_is_not_treated_as_empty(self):
         member, written = self.killed_member()
-        for directory in member.wal, member.dir / 'member' / 'store', member.dir / 'member', member.dir:
+        for directory in (
+            member.wal,
+            member.dir / 'member' / 'store',
+            member.dir / 'member',
+            member.dir,
+        ):
             for mode in 0o300, 0o000:
                 directory.chmod(mode)
                 refusal = member.startup_error()
@@ -304,7 +373,9 @@ class DiskFaultTest(TestCase):
         written = follower.put(pairs('k', 5))
         follower.lose_disk()
         older.rename(follower.dir)
-        self.assertRegex(follower.startup_error(), 'older than what the member has acknowledged.*--replace')
+        self.assertRegex(
+            follower.startup_error(), 'older than what the member has acknowledged.*--replace'
+        )
         follower.start()
         self.assertEqual(follower.contents(), written)
 
@@ -342,7 +413,9 @@ class DiskFaultTest(TestCase):
         self.assertEqual(m1.contents(), written)
 
     def test_max_wals_limits_the_number_of_wal_segments(self):
-        member, = self.cluster(1, '--snapshot-count', '1', '--snapshot-catchup-entries', '1', '--max-wals', '2').start()
+        (member,) = self.cluster(
+            1, '--snapshot-count', '1', '--snapshot-catchup-entries', '1', '--max-wals', '2'
+        ).start()
         # Fill two WAL segments. A member with --max-wals 0 purges none of them.
         member.kill()
         member.start('--max-wals', '0')
@@ -359,7 +432,7 @@ class DiskFaultTest(TestCase):
         self.assertEqual(len(member.wal_segments()), 2)
 
     def test_garbage_collection_and_index_checkpoints_run_automatically(self):
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         member.start()
         store = member.dir / 'member' / 'store'
         # Make the member save its in-memory key index to a checkpoint file. The member does that
@@ -378,7 +451,7 @@ class DiskFaultTest(TestCase):
 
     def member_with_format_3_directory(self):
         """The archive was made after a kill -9. It has stored0..2 in the store and logged0..2 only in the WAL."""
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         with tarfile.open(pathlib.Path(__file__).with_name('format3.tar.gz')) as archive:
             archive.extractall(member.dir)
         return member
@@ -392,7 +465,10 @@ class DiskFaultTest(TestCase):
         # Mainstay 0.3.0 converts no data, and may raise the number in only this copy.
         self.set_format(member.dir / 'member' / 'member.id', 4)
         before = files(member.dir)
-        self.assertEqual(check_output('mainstayutl', 'snapshot', 'get', member.dir, 'logged2').split(), ['logged2', 'v' * 100])
+        self.assertEqual(
+            check_output('mainstayutl', 'snapshot', 'get', member.dir, 'logged2').split(),
+            ['logged2', 'v' * 100],
+        )
         self.assertEqual(files(member.dir), before)
         for _ in range(2):
             member.start()
@@ -403,7 +479,10 @@ class DiskFaultTest(TestCase):
     def formats(self, member):
         """Returns the format number in each copy of member.id."""
         root = member.dir / 'member'
-        return {str(path.relative_to(root)): path.read_text().split()[1] for path in root.rglob('member.id')}
+        return {
+            str(path.relative_to(root)): path.read_text().split()[1]
+            for path in root.rglob('member.id')
+        }
 
     def assert_rejected(self, member, message):
         before = files(member.dir)

@@ -3,6 +3,7 @@
 Tests temporary read errors, and files that come from a diverged copy of the data directory. LIBRARY is the shared
 library that is built from read_faults.cc.
 """
+
 import json
 import shutil
 import sys
@@ -28,7 +29,7 @@ def fail_reads(member, how, suffix):
 
 
 def flip_a_bit_in(member, value):
-    path, = (path for path in store(member).glob('*.rec') if value.encode() in path.read_bytes())
+    (path,) = (path for path in store(member).glob('*.rec') if value.encode() in path.read_bytes())
     content = bytearray(path.read_bytes())
     content[content.index(value.encode())] ^= 1
     path.write_bytes(content)
@@ -54,7 +55,9 @@ class Fixture(TestCase):
         """Restarts the members after the writes, so that no value is in a cache. Returns them, the leader first."""
         members = self.members(size)
         self.written = members[0].put({'a': 'first', 'b': 'second'})
-        for member in members:  # Restarts one at a time, so that no member falls behind and receives a snapshot.
+        for member in (
+            members
+        ):  # Restarts one at a time, so that no member falls behind and receives a snapshot.
             catch_up(member)
             member.restart()
         for member in members:
@@ -64,7 +67,11 @@ class Fixture(TestCase):
     def assert_no_data_was_discarded(self, *members):
         for member in members:
             self.assertEqual(member.contents(), self.written)
-            discarded = [*member.dir.rglob('store.faulty'), *member.dir.rglob('store-*'), *member.dir.rglob('*.damaged')]
+            discarded = [
+                *member.dir.rglob('store.faulty'),
+                *member.dir.rglob('store-*'),
+                *member.dir.rglob('*.damaged'),
+            ]
             self.assertEqual(discarded, [], member.log())
             self.assertNotIn('the store is faulty', member.log())
 
@@ -74,9 +81,18 @@ class ReadErrorTest(Fixture):
         members = self.members_with_values_on_disk(3)
         for member in members:
             fail_reads(member, 'eio', '.rec')
-        reads = [member.begin_call('kv/range', {'key': encode('a'), 'serializable': True}) for member in members]
-        write = members[0].begin_call('kv/put', {'key': encode('b'), 'value': encode('second'), 'prev_kv': True})
-        watch = members[1].begin_call('watch', {'create_request': {'key': encode('a'), 'start_revision': 1}}).getresponse()
+        reads = [
+            member.begin_call('kv/range', {'key': encode('a'), 'serializable': True})
+            for member in members
+        ]
+        write = members[0].begin_call(
+            'kv/put', {'key': encode('b'), 'value': encode('second'), 'prev_kv': True}
+        )
+        watch = (
+            members[1]
+            .begin_call('watch', {'create_request': {'key': encode('a'), 'start_revision': 1}})
+            .getresponse()
+        )
         for member in members:
             self.assertTrue(member.wait_for_log(RETRIES), member.log())
         for member in members:
@@ -88,11 +104,13 @@ class ReadErrorTest(Fixture):
         self.assert_no_data_was_discarded(*members)
 
     def test_a_member_restarts_itself_when_read_errors_keep_blocking_an_entry(self):
-        member, = self.members_with_values_on_disk(1)
+        (member,) = self.members_with_values_on_disk(1)
         member.restart('--force-new-cluster')
         fail_reads(member, 'eio', '.rec')
         member.begin_call('kv/put', {'key': encode('b'), 'value': encode('third'), 'prev_kv': True})
-        self.assertTrue(member.wait_for_log('failed to read the data directory; trying again'), member.log())
+        self.assertTrue(
+            member.wait_for_log('failed to read the data directory; trying again'), member.log()
+        )
         control_file(member).unlink()
         wait_until(lambda: member.log().count('ready to serve client requests') == 2, member.log)
         self.assertEqual(member.log().count('forcing restart member'), 1)
@@ -109,7 +127,7 @@ class ReadErrorTest(Fixture):
         self.assertEqual(leader.contents(), self.written)
 
     def test_startup_waits_for_errors_to_stop(self):
-        member, = self.members_with_values_on_disk(1)
+        (member,) = self.members_with_values_on_disk(1)
         for suffix in '.rec', '.sst', '.wal', '/CURRENT', '/flushed', '/log.synced', '/member.id':
             with self.subTest(suffix):
                 member.kill()
@@ -121,7 +139,7 @@ class ReadErrorTest(Fixture):
                 self.assert_no_data_was_discarded(member)
 
     def test_a_single_read_that_returns_wrong_bytes_is_not_treated_as_damage(self):
-        member, = self.members_with_values_on_disk(1)
+        (member,) = self.members_with_values_on_disk(1)
         fail_reads(member, 'zeros', '.rec')
         self.assert_no_data_was_discarded(member)
         for suffix in '.rec', '.sst', '.wal', '/CURRENT':
@@ -132,7 +150,7 @@ class ReadErrorTest(Fixture):
             self.assert_no_data_was_discarded(member)
 
     def test_garbage_collection_does_not_keep_wrong_bytes(self):
-        member, = self.members_with_values_on_disk(1)
+        (member,) = self.members_with_values_on_disk(1)
         self.written |= member.put({'b': 'third'})
         compact(member)
         fail_reads(member, 'zeros', '.rec')
@@ -143,7 +161,7 @@ class ReadErrorTest(Fixture):
         self.assert_no_data_was_discarded(member)
 
     def test_a_flush_waits_until_it_can_read_its_new_sst_file(self):
-        member, = self.members_with_values_on_disk(1)
+        (member,) = self.members_with_values_on_disk(1)
         self.written |= member.put({'b': 'third'})
         # Hash the store so that RocksDB opens its existing SST files now. The injected error then
         # hits the new SST file that the flush writes.
@@ -157,7 +175,7 @@ class ReadErrorTest(Fixture):
         self.assert_no_data_was_discarded(member)
 
     def test_a_rocksdb_compaction_that_fails_does_not_stop_writes(self):
-        member, = self.members_with_values_on_disk(1)
+        (member,) = self.members_with_values_on_disk(1)
         member.put({'b': 'third'})
         member.restart()
         # Hash the store so that RocksDB opens all SST files now. The injected error then hits the
@@ -177,7 +195,8 @@ class ReadErrorTest(Fixture):
         for member in members:
             member.kill()
             (member.dir / 'member' / 'store.faulty').write_text(
-                f'store store: {store(member)}/{0:016x}.z.rec cannot be read at offset 0: Input/output error')
+                f'store store: {store(member)}/{0:016x}.z.rec cannot be read at offset 0: Input/output error'
+            )
         self.assert_no_data_was_discarded(*members[0].cluster.start())
 
     def test_damage_in_a_compacted_value_does_not_matter(self):
@@ -186,14 +205,17 @@ class ReadErrorTest(Fixture):
         # store anyway, because replaying the compaction makes the value obsolete.
         for end in 'stop', 'kill':
             with self.subTest(end):
-                member, = self.members_with_values_on_disk(1)
+                (member,) = self.members_with_values_on_disk(1)
                 self.written |= member.put({'a': 'third'})
                 compact(member)
                 getattr(member, end)()
                 flip_a_bit_in(member, 'first')
                 member.start()
                 if end == 'kill':
-                    self.assertTrue(member.wait_for_log('all files of the store match their checksums'), member.log())
+                    self.assertTrue(
+                        member.wait_for_log('all files of the store match their checksums'),
+                        member.log(),
+                    )
                 self.assert_no_data_was_discarded(member)
 
 
@@ -206,7 +228,10 @@ class DivergedCopyTest(Fixture):
         self.written = member.put({'common': '0'})
         member.stop()
         original, copy = member.dir, shutil.copytree(member.dir, member.cluster.work / 'copy')
-        for member.dir, pairs in (copy, {'x': '1', 'last': '2'}), (original, {'a': '3', 'last': '2'}):
+        for member.dir, pairs in (
+            (copy, {'x': '1', 'last': '2'}),
+            (original, {'a': '3', 'last': '2'}),
+        ):
             member.start()
             member.put(pairs)
             member.stop()
@@ -226,8 +251,12 @@ class DivergedCopyTest(Fixture):
     def test_a_value_log_segment_that_is_overwritten_while_the_member_runs_is_not_served(self):
         self.member.start()
         self.take('*.rec')
-        self.assertEqual(self.member.begin_call('kv/range', {'key': encode('a')}).getresponse().status, 503)
-        wait_until(lambda: 'may be from a copy of the data directory' in self.member.log(), self.member.log)
+        self.assertEqual(
+            self.member.begin_call('kv/range', {'key': encode('a')}).getresponse().status, 503
+        )
+        wait_until(
+            lambda: 'may be from a copy of the data directory' in self.member.log(), self.member.log
+        )
 
     def test_a_foreign_index_checkpoint_is_ignored(self):
         self.take('key-index')
@@ -259,7 +288,9 @@ class InitialCheckTest(Fixture):
             for peer in leader, other:
                 catch_up(peer)
             member.start('--feature-gates=InitialCorruptCheck=true')
-            self.assertRegex(member.log(), 'initial corruption checking passed.*"number-of-peers-checked":2')
+            self.assertRegex(
+                member.log(), 'initial corruption checking passed.*"number-of-peers-checked":2'
+            )
 
 
 if __name__ == '__main__':

@@ -3,6 +3,7 @@
 Tests on real members that one cluster never becomes two. The simulator's recovery workload searches for more cases.
 If $MAINSTAY_ETCD names an etcd binary, the script runs the tests of mixed clusters instead.
 """
+
 import contextlib
 import http.client
 import json
@@ -30,9 +31,12 @@ def grow(first, *others):
     """Adds the members one at a time. As under kubeadm, each one's flags list only the members of that time."""
     for count, member in enumerate(others, 1):
         first.call('cluster/member/add', {'peerURLs': [member.peer_url]})
-        for earlier in others[:count - 1]:
+        for earlier in others[: count - 1]:
             earlier.contents()  # The new member may ask any member, so all must have applied the change.
-        member.flags += [*initial_cluster(first, *others[:count]), '--initial-cluster-state=existing']
+        member.flags += [
+            *initial_cluster(first, *others[:count]),
+            '--initial-cluster-state=existing',
+        ]
         member.start()
 
 
@@ -50,7 +54,10 @@ class SplitTestCase(TestCase):
         return founder, *others, founder.put({'old': 'v'})
 
     def assert_rejoins(self, member, written):
-        wait_until(lambda: READY in member.log().partition(REJOINING)[2] or not member.is_running(), member.log)
+        wait_until(
+            lambda: READY in member.log().partition(REJOINING)[2] or not member.is_running(),
+            member.log,
+        )
         self.assertTrue(member.is_running(), member.log())
         self.assertEqual(member.contents(), written)
 
@@ -59,7 +66,10 @@ class SplitTestCase(TestCase):
         with paused(m2, m3):
             founder.start()
             founder.put({'stray': 'v'})
-        self.assertRegex(exit_error(founder), 'cluster of its own.*This member has lineage.*move the data directory away')
+        self.assertRegex(
+            exit_error(founder),
+            'cluster of its own.*This member has lineage.*move the data directory away',
+        )
         with paused(m2, m3):
             self.assertIn('cluster of its own', founder.startup_error())
         founder.dir.rename(founder.cluster.work / 'moved')
@@ -99,7 +109,13 @@ class SplitTest(SplitTestCase):
         m1.restart(FORCE)
         self.assertRegex(m2.startup_error(), 'was removed from the running cluster.*--join')
         m1.stop()
-        check_output('mainstayutl', 'snapshot', 'restore', m1.dir.rename(m1.cluster.work / 'source'), *m1.identity_flags())
+        check_output(
+            'mainstayutl',
+            'snapshot',
+            'restore',
+            m1.dir.rename(m1.cluster.work / 'source'),
+            *m1.identity_flags(),
+        )
         m1.launch()
         m1.expect_log('serving peer traffic')
         self.assertIn('was left out of the restore', m2.startup_error())
@@ -111,7 +127,9 @@ class SplitTest(SplitTestCase):
         m1.start(*initial_cluster(m1), *flags)
         grow(m1, *others)
         m1.kill()
-        self.assertIn('is refused', m1.startup_error(*flags, '--advertise-client-urls=http://localhost:1'))
+        self.assertIn(
+            'is refused', m1.startup_error(*flags, '--advertise-client-urls=http://localhost:1')
+        )
 
     def test_an_initial_member_returns_from_a_lost_disk_only_while_the_others_have_a_quorum(self):
         m1, m2, m3 = self.cluster(3).start()
@@ -137,7 +155,10 @@ class SplitTest(SplitTestCase):
         m1, m2, old = self.cluster(3).start()
         member_id = old.call('maintenance/status', {})['header']['member_id']
         old.stop()
-        m1.call('cluster/member/update', {'ID': member_id, 'peerURLs': [f'http://127.0.0.1:{m1.cluster.reserve_port()}']})
+        m1.call(
+            'cluster/member/update',
+            {'ID': member_id, 'peerURLs': [f'http://127.0.0.1:{m1.cluster.reserve_port()}']},
+        )
         m2.contents()
         old.lose_disk()
         self.assertIn('has moved to', old.startup_error())
@@ -175,8 +196,10 @@ class SplitTest(SplitTestCase):
         m1, *_ = self.cluster(3).start()
         for member in m1.cluster.members:
             member.contents()
-        twin, = self.cluster(1).members
-        self.assertIn('is already running', twin.startup_error(*m1.identity_flags(), '--data-dir', twin.dir))
+        (twin,) = self.cluster(1).members
+        self.assertIn(
+            'is already running', twin.startup_error(*m1.identity_flags(), '--data-dir', twin.dir)
+        )
 
     def test_a_founder_that_is_reached_late_rejoins_if_nobody_has_written_to_it(self):
         founder, m2, m3, written = self.grown()
@@ -215,7 +238,10 @@ class SplitTest(SplitTestCase):
         written = forced.put({'old': 'v'})
         forced.restart(FORCE, OVERRIDE)
         for member in others:
-            self.assertRegex(exit_error(member), 'restored or forced without this member.*bootstrapped.*forced.*--join')
+            self.assertRegex(
+                exit_error(member),
+                'restored or forced without this member.*bootstrapped.*forced.*--join',
+            )
         self.assertEqual(forced.contents(), written)
         forced.stop()
         for member in others:
@@ -250,7 +276,10 @@ class SplitTest(SplitTestCase):
 
     def test_the_flag_works_again_by_the_remedy_in_the_log(self):
         member = self.member(FORCE)
-        member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']})
+        member.call(
+            'cluster/member/add',
+            {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']},
+        )
         member.stop()
         member.launch(FORCE)
         member.expect_log(f'delete {member.dir}/member/force.used')
@@ -258,7 +287,10 @@ class SplitTest(SplitTestCase):
         (member.dir / 'member/force.used').unlink()
         member.start(FORCE)
         self.assertEqual(len(member.call('cluster/member/list', {})['members']), 1)
-        member.call('cluster/member/add', {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']})
+        member.call(
+            'cluster/member/add',
+            {'peerURLs': [f'http://127.0.0.1:{member.cluster.reserve_port()}']},
+        )
         member.restart(FORCE, '--force-new-cluster-always')
 
     def test_a_leftover_flag_on_both_of_two_voters_forces_only_the_last_survivor_again(self):
@@ -269,7 +301,12 @@ class SplitTest(SplitTestCase):
         grow(m1, m2)
         written = m2.put({'old': 'v'})
         copies = [member.dir / 'member/members.copy' for member in (m1, m2)]
-        wait_until(lambda: all(copy.exists() and copy.read_bytes().count(b'clientURLs') == 2 for copy in copies), m1.log)
+        wait_until(
+            lambda: all(
+                copy.exists() and copy.read_bytes().count(b'clientURLs') == 2 for copy in copies
+            ),
+            m1.log,
+        )
         m1.kill()
         m2.kill()
         m2.launch()
@@ -284,8 +321,17 @@ class SplitTest(SplitTestCase):
         founder.ctl('snapshot', 'save', snapshot)
         founder.put({'mistake': 'v'})
         founder.lose_disk()
-        check_output('mainstayutl', 'snapshot', 'restore', snapshot, *founder.identity_flags(), *initial_cluster(founder))
-        founder.launch(FORCE, '--election-timeout=30000')  # It then waits long enough for peers on a loaded machine.
+        check_output(
+            'mainstayutl',
+            'snapshot',
+            'restore',
+            snapshot,
+            *founder.identity_flags(),
+            *initial_cluster(founder),
+        )
+        founder.launch(
+            FORCE, '--election-timeout=30000'
+        )  # It then waits long enough for peers on a loaded machine.
         self.assertIn('the other members still have a quorum', exit_error(founder))
         self.assertIn('mistake', m2.contents())
         founder.start(OVERRIDE)
@@ -299,7 +345,14 @@ class SplitTest(SplitTestCase):
         for member in survivor, *others:
             member.kill()
         source = survivor.dir.rename(survivor.cluster.work / 'source')
-        check_output('mainstayutl', 'snapshot', 'restore', source, *survivor.identity_flags(), *initial_cluster(survivor))
+        check_output(
+            'mainstayutl',
+            'snapshot',
+            'restore',
+            source,
+            *survivor.identity_flags(),
+            *initial_cluster(survivor),
+        )
         survivor.start()
         for member in others:
             member.launch()
@@ -311,15 +364,32 @@ class SplitTest(SplitTestCase):
 
     def test_a_forged_lineage_does_not_separate_the_members(self):
         leader, *followers = self.cluster(3).start()
-        claim = {'history': {'id': '7', 'parent': '0', 'start': 'forced', 'began_ms': 1 << 60}, 'served': True}
+        claim = {
+            'history': {'id': '7', 'parent': '0', 'start': 'forced', 'began_ms': 1 << 60},
+            'served': True,
+        }
         for member in followers:
             header = member.call('maintenance/status', {})['header']
             sender = f'{int(header["member_id"]):x}'
-            wait_until(lambda: any(entry['peer-id'] == sender for entry in leader.log_entries('peer became active')), leader.log)
-            with contextlib.closing(http.client.HTTPConnection(leader.peer_url.removeprefix('http://'))) as peer:
-                peer.request('POST', '/raft', headers={
-                    'X-Server-From': sender, 'X-Etcd-Cluster-ID': f'{int(header["cluster_id"]):x}',
-                    'X-Server-Version': '3.7.0', 'X-Mainstay-History': json.dumps(claim)})
+            wait_until(
+                lambda: any(
+                    entry['peer-id'] == sender for entry in leader.log_entries('peer became active')
+                ),
+                leader.log,
+            )
+            with contextlib.closing(
+                http.client.HTTPConnection(leader.peer_url.removeprefix('http://'))
+            ) as peer:
+                peer.request(
+                    'POST',
+                    '/raft',
+                    headers={
+                        'X-Server-From': sender,
+                        'X-Etcd-Cluster-ID': f'{int(header["cluster_id"]):x}',
+                        'X-Server-Version': '3.7.0',
+                        'X-Mainstay-History': json.dumps(claim),
+                    },
+                )
                 self.assertIn(b'history mismatch', peer.getresponse().read())
         leader.put({'k': 'v'})
         self.assertNotIn('refusing a member of another lineage', leader.log())
@@ -347,7 +417,9 @@ class MixedSplitTest(SplitTestCase):
 
 
 def load_tests(loader, *_):
-    return loader.loadTestsFromTestCase(MixedSplitTest if 'MAINSTAY_ETCD' in os.environ else SplitTest)
+    return loader.loadTestsFromTestCase(
+        MixedSplitTest if 'MAINSTAY_ETCD' in os.environ else SplitTest
+    )
 
 
 if __name__ == '__main__':

@@ -4,6 +4,7 @@ Tests takeover and export on data directories that a real etcd left behind after
 contains such a directory and the last state that etcd reported. `tools/dev python tests/interop/migration.py fixture` creates the
 archives.
 """
+
 import fcntl
 import shutil
 import socket
@@ -14,9 +15,13 @@ from tests.harness import TestCase, check_output, main, wait_until
 from tests.harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
 
 # For k0s and RKE2: the data directory, a file that the distribution writes, and its setting for an external datastore.
-DISTRIBUTIONS = (('etcd', 'pki/k0s-api.crt', 'spec.storage.etcd.externalCluster'),
-                 ('server/db/etcd', 'server/db/etcd/config', 'datastore-endpoint'))
-DISTRIBUTION_WARNING = "the Kubernetes distribution may fail to restart without etcd's member/snap/db"
+DISTRIBUTIONS = (
+    ('etcd', 'pki/k0s-api.crt', 'spec.storage.etcd.externalCluster'),
+    ('server/db/etcd', 'server/db/etcd/config', 'datastore-endpoint'),
+)
+DISTRIBUTION_WARNING = (
+    "the Kubernetes distribution may fail to restart without etcd's member/snap/db"
+)
 
 
 class TakeoverTest(TestCase):
@@ -26,7 +31,17 @@ class TakeoverTest(TestCase):
 
     def export(self, member, version, *flags):
         out = member.dir.with_name(member.dir.name + '.out')
-        check_output('mainstayutl', 'export', '--data-dir', member.dir, '--output-dir', out, '--storage-version', version, *flags)
+        check_output(
+            'mainstayutl',
+            'export',
+            '--data-dir',
+            member.dir,
+            '--output-dir',
+            out,
+            '--storage-version',
+            version,
+            *flags,
+        )
         member.dir = out
 
     def test_each_version_is_served_and_exported(self):
@@ -35,7 +50,9 @@ class TakeoverTest(TestCase):
                 member, state = self.unpack(version)
                 snap, wal = files(member.dir / 'member/snap'), files(member.wal)
                 member.start()
-                self.assertGreater(member.log_entries('converted the data of etcd')[0]['entries-only-in-log'], 3)
+                self.assertGreater(
+                    member.log_entries('converted the data of etcd')[0]['entries-only-in-log'], 3
+                )
                 self.assertEqual(describe(member), state)
                 self.assertEqual(files(member.dir / 'member/snap.etcd'), snap)
                 self.assertEqual(files(member.wal / 'wal.etcd'), wal)
@@ -66,18 +83,33 @@ class TakeoverTest(TestCase):
         busy = self.enterContext(socket.create_server(('127.0.0.1', 0)))
         busy_url, free = f'http://127.0.0.1:{busy.getsockname()[1]}', '127.0.0.1:0'
         for name, days in ('good', '1'), ('expired', '0'):
-            subprocess.run(f'openssl req -new -newkey ed25519 -nodes -keyout {name}.key -subj /CN=a | '
-                           f'openssl x509 -req -key {name}.key -days {days} -out {name}',
-                           shell=True, cwd=work, check=True, capture_output=True)
+            subprocess.run(
+                f'openssl req -new -newkey ed25519 -nodes -keyout {name}.key -subj /CN=a | '
+                f'openssl x509 -req -key {name}.key -days {days} -out {name}',
+                shell=True,
+                cwd=work,
+                check=True,
+                capture_output=True,
+            )
         # OpenSSL 3.5 rejects a negative lifetime, so the certificate is valid until the end of the current second.
         expired_at = int(time.time()) + 1
         wait_until(lambda: time.time() > expired_at)
 
         def tls(name):
-            return [f'--listen-metrics-urls=https://{free}', f'--cert-file={work / name}', f'--key-file={work / name}.key']
-        for text, flags in (('address already in use', [f'--listen-client-urls={busy_url}']),
-                            ('malformed crl', [*tls('good'), f'--trusted-ca-file={work}/good', f'--client-crl-file={work}/good']),
-                            ('has expired', tls('expired'))):
+            return [
+                f'--listen-metrics-urls=https://{free}',
+                f'--cert-file={work / name}',
+                f'--key-file={work / name}.key',
+            ]
+
+        for text, flags in (
+            ('address already in use', [f'--listen-client-urls={busy_url}']),
+            (
+                'malformed crl',
+                [*tls('good'), f'--trusted-ca-file={work}/good', f'--client-crl-file={work}/good'],
+            ),
+            ('has expired', tls('expired')),
+        ):
             self.assertIn(text, member.startup_error(*flags))
             self.assertEqual(files(member.dir), before, text)
 
@@ -125,14 +157,20 @@ class TakeoverTest(TestCase):
 
     def test_an_interrupted_takeover_under_a_distribution_continues_if_etcd_is_fenced_out(self):
         member, state = self.unpack_in_layout(*DISTRIBUTIONS[0][:2])
-        (member.dir / 'member/wal/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal').mkdir()
+        (
+            member.dir
+            / 'member/wal/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal'
+        ).mkdir()
         member.start()
         self.assertEqual(describe(member), state)
 
     def test_both_file_locks_of_etcd_are_respected(self):
         member, _ = self.unpack('3.7')
         before = files(member.dir)
-        for lock, path in ((fcntl.flock, member.dir / 'member/snap/db'), (fcntl.lockf, member.wal_segments()[-1])):
+        for lock, path in (
+            (fcntl.flock, member.dir / 'member/snap/db'),
+            (fcntl.lockf, member.wal_segments()[-1]),
+        ):
             with open(path, 'r+b') as file:
                 lock(file, fcntl.LOCK_EX)
                 self.assertIn(f'{path} is locked by another process', member.startup_error())
@@ -140,7 +178,9 @@ class TakeoverTest(TestCase):
 
     def test_the_operator_raises_the_cluster_version(self):
         member, _ = self.unpack('3.5')
-        member.start('--enable-v2=false', '--proxy=off', '--experimental-initial-corrupt-check=true')
+        member.start(
+            '--enable-v2=false', '--proxy=off', '--experimental-initial-corrupt-check=true'
+        )
         member.log_in()
         for learner in member.call('cluster/member/list', {})['members']:
             # Remove the learner, because it would block an upgrade of the cluster version. An
@@ -165,11 +205,17 @@ class TakeoverTest(TestCase):
     def test_export_rejects_data_that_is_unsafe_for_etcd(self):
         member, state = self.unpack('3.7')
         member.start()
-        self.assertRaisesRegex(AssertionError, 'held by another process', self.export, member, '3.7')
+        self.assertRaisesRegex(
+            AssertionError, 'held by another process', self.export, member, '3.7'
+        )
         member.stop()
         self.assertRaisesRegex(AssertionError, 'must be 3.5', self.export, member, '3.4')
-        self.assertRaisesRegex(AssertionError, 'cluster version is above 3.5', self.export, member, '3.5')
-        self.assertRaisesRegex(AssertionError, 'is not empty', self.export, member, '3.7', '--output-dir', member.dir)
+        self.assertRaisesRegex(
+            AssertionError, 'cluster version is above 3.5', self.export, member, '3.5'
+        )
+        self.assertRaisesRegex(
+            AssertionError, 'is not empty', self.export, member, '3.7', '--output-dir', member.dir
+        )
         (member.dir / 'member/log.incomplete').touch()
         self.assertRaisesRegex(AssertionError, 'has lost entries', self.export, member, '3.7')
         (member.dir / 'member/log.incomplete').unlink()

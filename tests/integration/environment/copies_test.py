@@ -1,4 +1,5 @@
 """Tests data directories that are copied, moved or removed under a running member."""
+
 import http.client
 import shutil
 
@@ -19,12 +20,12 @@ def live_copy(member):
 
 class CopyTest(TestCase):
     def setUp(self):
-        self.m, = self.cluster(1).start()
+        (self.m,) = self.cluster(1).start()
         self.written = self.m.put({'before': 'v'})
 
     def restore(self, source):
         """Returns a new member, and the result of restoring `source` for it."""
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         return member, run('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags())
 
     def test_a_single_member_starts_on_a_live_copy_and_names_the_missing_entries(self):
@@ -39,7 +40,9 @@ class CopyTest(TestCase):
     def test_a_new_cluster_can_be_forced_from_a_live_copy(self):
         member = self.cluster(2).start()[0]
         written = member.put({'k': 'v'})
-        member.put(written)  # This also saves the commit index of the first write, which the flag needs.
+        member.put(
+            written
+        )  # This also saves the commit index of the first write, which the flag needs.
         member.dir = live_copy(member)
         member.start('--force-new-cluster')
         self.assertEqual(member.contents(), written)
@@ -54,16 +57,18 @@ class CopyTest(TestCase):
         self.m.stop()
         self.m.dir = shutil.copytree(self.m.dir, self.m.cluster.work / 'other disk')
         self.m.start()
-        shutil.copytree(live_copy(self.m) / 'member/wal', self.m.dir / 'member/wal', dirs_exist_ok=True)
+        shutil.copytree(
+            live_copy(self.m) / 'member/wal', self.m.dir / 'member/wal', dirs_exist_ok=True
+        )
         (self.m.dir / 'member/store.lock').unlink()
         self.assertIn('may be lost', self.m.startup_error())
         self.assertIn('log repair', self.restore(self.m.dir)[1].stderr)
 
     def test_a_truncated_or_corrupt_copy_does_not_start(self):
         self.m.dir = live_copy(self.m)
-        segment, = self.m.dir.glob('member/wal/*.wal')
+        (segment,) = self.m.dir.glob('member/wal/*.wal')
         intact = segment.read_bytes()
-        for damaged in intact[:intact.index(b'before')], intact.replace(b'before', b'BEFORE'):
+        for damaged in intact[: intact.index(b'before')], intact.replace(b'before', b'BEFORE'):
             segment.write_bytes(damaged)
             self.assertIn('may be lost', self.m.startup_error())
 
@@ -71,7 +76,7 @@ class CopyTest(TestCase):
 class DisplacedDirectoryTest(TestCase):
     def test_a_member_acknowledges_no_write_after_its_files_were_removed_or_replaced(self):
         for name, replaced in ('m1/member', False), ('m1/member', True), ('wal', True):
-            member, = self.cluster(1).members
+            (member,) = self.cluster(1).members
             work = member.cluster.work
             member.flags += ['--wal-dir', work / 'wal']
             member.cluster.start()
@@ -83,7 +88,9 @@ class DisplacedDirectoryTest(TestCase):
                 status, body = member.post('kv/put', {'key': encode('after')})
                 if status != 200:
                     raise http.client.HTTPException(body)
-            self.assertIn('removed or replaced', member.wait_for_entry('the member cannot continue')['error'])
+            self.assertIn(
+                'removed or replaced', member.wait_for_entry('the member cannot continue')['error']
+            )
 
 
 if __name__ == '__main__':

@@ -2,6 +2,7 @@
 
 docs/concepts/guards.md lists the guards that must not react.
 """
+
 import json
 import shutil
 
@@ -39,8 +40,11 @@ class HarmlessInputTest(FastTestCase):
         """Writes through each member until it has compared its state, and expects no error."""
         for member in members:
             before = member.metric(COMPARISONS)
-            wait_until(lambda: member.put({member.name: 'v'}) and member.metric(COMPARISONS) > before,
-                       member.log, interval=0.1)
+            wait_until(
+                lambda: member.put({member.name: 'v'}) and member.metric(COMPARISONS) > before,
+                member.log,
+                interval=0.1,
+            )
         for member in members:
             self.assertEqual(member.metric('mainstay_state_hash_differences_total'), 0)
             self.assertEqual(logged(member, 'error', 'fatal'), [])
@@ -60,8 +64,14 @@ class HarmlessInputTest(FastTestCase):
         source.ctl('snapshot', 'save', snapshot)
         members = self.cluster(3).members
         for member in members:
-            check_output('mainstayutl', 'snapshot', 'restore', snapshot, *member.identity_flags(),
-                         numbered_peers(member))
+            check_output(
+                'mainstayutl',
+                'snapshot',
+                'restore',
+                snapshot,
+                *member.identity_flags(),
+                numbered_peers(member),
+            )
         start_together(members)
         self.assert_sound(members)
 

@@ -1,11 +1,21 @@
 """Tests that settings, variables and scripts which work with etcd also work with Mainstay."""
+
 import contextlib
 import os
 import shutil
 import socket
 import time
 
-from tests.harness import ALL_KEYS, READY, FastTestCase, check_output, encode, main, paused, wait_until
+from tests.harness import (
+    ALL_KEYS,
+    READY,
+    FastTestCase,
+    check_output,
+    encode,
+    main,
+    paused,
+    wait_until,
+)
 
 IGNORED = 'unrecognized environment variable'
 BACKED_UP = 'made and verified a backup'
@@ -13,7 +23,7 @@ BACKED_UP = 'made and verified a backup'
 
 class Fixture(FastTestCase):
     def setUp(self):
-        self.m, = self.cluster(1).members
+        (self.m,) = self.cluster(1).members
         self.work = self.m.cluster.work
         self.target, self.key = self.work / 'backups', self.work / 'key'
         self.target.mkdir()
@@ -21,34 +31,62 @@ class Fixture(FastTestCase):
 
 class VariableTest(Fixture):
     def test_variables_of_provisioning_scripts_do_no_harm(self):
-        self.m.environment = {'ETCD_CERTS_DIR': str(self.work), 'ETCD_BACKUP_KEEP': '7', 'ETCD_BACKUP_TIMEOUT': '300',
-                              'ETCD_JOIN': 'false', 'ETCD_REPLACE': 'true', 'ETCD_BACKUP_TO': '/backup',
-                              'ETCD_MEMBER_ADDRESS': 'https://10.0.0.1:2379/'}
+        self.m.environment = {
+            'ETCD_CERTS_DIR': str(self.work),
+            'ETCD_BACKUP_KEEP': '7',
+            'ETCD_BACKUP_TIMEOUT': '300',
+            'ETCD_JOIN': 'false',
+            'ETCD_REPLACE': 'true',
+            'ETCD_BACKUP_TO': '/backup',
+            'ETCD_MEMBER_ADDRESS': 'https://10.0.0.1:2379/',
+        }
         self.m.start()
-        advice = {entry['environment-variable']: entry['use'] for entry in self.m.log_entries(IGNORED) if 'use' in entry}
-        self.assertEqual(advice, {name: name.replace('ETCD_', 'MAINSTAY_') for name in self.m.environment})
+        advice = {
+            entry['environment-variable']: entry['use']
+            for entry in self.m.log_entries(IGNORED)
+            if 'use' in entry
+        }
+        self.assertEqual(
+            advice, {name: name.replace('ETCD_', 'MAINSTAY_') for name in self.m.environment}
+        )
 
     def test_backups_are_configured_by_variables(self):
         self.key.write_text('11' * 32)
-        self.m.environment = {'MAINSTAY_BACKUP_LOG_EVERY': '1s', 'ETCD_BACKUP_LOG_EVERY': '1h', 'ETCD_BACKUP_KEEP': '7',
-                              'MAINSTAY_BACKUP_TO': f'file://{self.target}', 'MAINSTAY_BACKUP_KEY_FILE': str(self.key)}
+        self.m.environment = {
+            'MAINSTAY_BACKUP_LOG_EVERY': '1s',
+            'ETCD_BACKUP_LOG_EVERY': '1h',
+            'ETCD_BACKUP_KEEP': '7',
+            'MAINSTAY_BACKUP_TO': f'file://{self.target}',
+            'MAINSTAY_BACKUP_KEY_FILE': str(self.key),
+        }
         self.m.start()
         self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
         self.m.expect_log(BACKED_UP)
         check_output('mainstayutl', 'snapshot', 'ls', env=os.environ | self.m.environment)
 
     def test_a_variable_with_the_wrong_prefix_does_not_turn_off_tls_or_encryption(self):
-        for name, others in (('CERTS_DIR', {'MAINSTAY_MEMBER_ADDRESS': self.m.address}),
-                             ('BACKUP_KEY_FILE', {'MAINSTAY_BACKUP_TO': f'file://{self.target}'})):
-            self.m.spawn(self.m.binary, '--data-dir', self.m.dir, env={f'ETCD_{name}': '/missing'} | others)
+        for name, others in (
+            ('CERTS_DIR', {'MAINSTAY_MEMBER_ADDRESS': self.m.address}),
+            ('BACKUP_KEY_FILE', {'MAINSTAY_BACKUP_TO': f'file://{self.target}'}),
+        ):
+            self.m.spawn(
+                self.m.binary, '--data-dir', self.m.dir, env={f'ETCD_{name}': '/missing'} | others
+            )
             self.assertFalse(self.m.wait_ready())
             self.assertIn(f'rename it to MAINSTAY_{name}', self.m.log())
 
 
 class SecondaryFeatureTest(Fixture):
     def test_a_member_serves_without_its_backup_key_and_backs_up_when_the_key_appears(self):
-        self.m.start(f'--backup-to=file://{self.target}', '--backup-key-file', self.key, '--backup-log-every=1s')
-        self.assertIn(str(self.key), self.m.wait_for_entry('failed to update the backup target')['error'])
+        self.m.start(
+            f'--backup-to=file://{self.target}',
+            '--backup-key-file',
+            self.key,
+            '--backup-log-every=1s',
+        )
+        self.assertIn(
+            str(self.key), self.m.wait_for_entry('failed to update the backup target')['error']
+        )
         self.assertEqual(list(self.target.iterdir()), [])
         self.key.write_text('11' * 32)
         self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
@@ -57,7 +95,12 @@ class SecondaryFeatureTest(Fixture):
     def test_a_member_serves_without_its_log_files_and_writes_them_when_it_can(self):
         (logs := self.work / 'logs').mkdir(0o500)
         audit = logs / 'audit'
-        self.m.start('--audit-log-file', audit, '--enable-log-rotation', f'--log-outputs=stderr,{logs}/server')
+        self.m.start(
+            '--audit-log-file',
+            audit,
+            '--enable-log-rotation',
+            f'--log-outputs=stderr,{logs}/server',
+        )
         self.m.expect_log('failed to open the audit log')
         self.m.put({'early': 'v'})
         logs.chmod(0o700)
@@ -66,7 +109,9 @@ class SecondaryFeatureTest(Fixture):
         self.assertIn('closed etcd server', (logs / 'server').read_text())
 
     def test_an_invalid_tracing_address_only_turns_tracing_off(self):
-        self.m.start('--enable-distributed-tracing', '--distributed-tracing-address=http://collector:4317')
+        self.m.start(
+            '--enable-distributed-tracing', '--distributed-tracing-address=http://collector:4317'
+        )
         self.m.expect_log('tracing is off')
         for valid in '[::1]:4317', ':4317', 'dns:///otel:4317', 'unix:///run/otel':
             self.m.kill()
@@ -92,7 +137,9 @@ class HabitTest(Fixture):
         before, signaled = set(store.rglob('*')), time.time()
         self.m.stop()
         # This is a lower bound, so a slow machine cannot fail it. The timestamps of files are coarse.
-        self.assertGreater(min(path.stat().st_mtime for path in set(store.rglob('*')) - before), signaled + 0.08)
+        self.assertGreater(
+            min(path.stat().st_mtime for path in set(store.rglob('*')) - before), signaled + 0.08
+        )
 
     def test_a_stopping_member_does_not_recreate_its_directory(self):
         self.m.start()
@@ -114,7 +161,9 @@ class HabitTest(Fixture):
         self.m.ctl('snapshot', 'save', self.work / 'saved.db')
         self.m.stop()
         shutil.rmtree(self.m.dir)
-        check_output('mainstayutl', 'snapshot', 'restore', self.work / 'saved.db', *self.m.identity_flags())
+        check_output(
+            'mainstayutl', 'snapshot', 'restore', self.work / 'saved.db', *self.m.identity_flags()
+        )
         self.m.start()
         self.assertGreater(term(), before)
 
@@ -142,20 +191,40 @@ class PriorityTest(Fixture):
 
 class DurationTest(Fixture):
     def test_durations_in_the_configuration_file_take_units(self):
-        durations = {'emergency-compaction-retention': '5m0s', 'watch-progress-notify-interval': '5s', 'election-timeout': '2s'}
-        others = {'data-dir': self.m.dir, 'listen-peer-urls': self.m.peer_url, 'listen-client-urls': f'http://{self.m.address}',
-                  'auth-token-ttl': '10m', 'grpc-keepalive-min-time': 5}
-        (path := self.work / 'config.yaml').write_text(''.join(f'{key}: {value}\n' for key, value in (durations | others).items()))
+        durations = {
+            'emergency-compaction-retention': '5m0s',
+            'watch-progress-notify-interval': '5s',
+            'election-timeout': '2s',
+        }
+        others = {
+            'data-dir': self.m.dir,
+            'listen-peer-urls': self.m.peer_url,
+            'listen-client-urls': f'http://{self.m.address}',
+            'auth-token-ttl': '10m',
+            'grpc-keepalive-min-time': 5,
+        }
+        (path := self.work / 'config.yaml').write_text(
+            ''.join(f'{key}: {value}\n' for key, value in (durations | others).items())
+        )
         self.m.start('--config-file', path)
         settings = self.m.wait_for_entry('starting an etcd server')
         self.assertEqual(settings, settings | durations | {'auth-token-ttl': 600})
         self.assertRegex(self.m.log(), 'means nanoseconds.*grpc-keepalive-min-time')
 
     def test_a_retention_that_never_compacts_causes_a_warning(self):
-        for mode, retention, warns in (('revision', '5m', True), ('periodic', '10000', True), ('periodic', '-1h', True),
-                                       ('revision', '10000', False), ('periodic', '72', False)):
-            self.m.launch(f'--auto-compaction-mode={mode}', f'--auto-compaction-retention={retention}')
-            self.assertEqual('is probably a mistake' in self.m.expect_log(READY), warns, (mode, retention))
+        for mode, retention, warns in (
+            ('revision', '5m', True),
+            ('periodic', '10000', True),
+            ('periodic', '-1h', True),
+            ('revision', '10000', False),
+            ('periodic', '72', False),
+        ):
+            self.m.launch(
+                f'--auto-compaction-mode={mode}', f'--auto-compaction-retention={retention}'
+            )
+            self.assertEqual(
+                'is probably a mistake' in self.m.expect_log(READY), warns, (mode, retention)
+            )
             self.m.kill()
 
 
@@ -163,13 +232,17 @@ class LogFieldTest(FastTestCase):
     def test_the_error_of_a_cluster_id_mismatch_is_that_of_etcd(self):
         for member in self.cluster(2).members:
             member.launch('--initial-cluster-token', member.name)
-        entry = member.wait_for_entry('request sent was ignored by remote peer due to cluster ID mismatch')
+        entry = member.wait_for_entry(
+            'request sent was ignored by remote peer due to cluster ID mismatch'
+        )
         self.assertEqual(entry['error'], 'cluster ID mismatch')
         self.assertIn('advice', entry)
 
     def test_streams_and_compactions_are_logged_with_the_fields_of_etcd(self):
         member, other = self.cluster(2).start()
-        self.assertEqual(member.wait_for_entry('added remote peer')['remote-peer-urls'], [other.peer_url])
+        self.assertEqual(
+            member.wait_for_entry('added remote peer')['remote-peer-urls'], [other.peer_url]
+        )
         for side in 'reader', 'writer':
             member.expect_log(f'"stream-{side}-type":"stream Message"')
         member.put({'k': 'v'})

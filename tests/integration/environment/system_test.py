@@ -2,6 +2,7 @@
 
 Usage: system_test.py BIN_DIR ODD_SYSTEM_LIBRARY [TEST...]
 """
+
 import errno
 import os
 import pathlib
@@ -22,7 +23,9 @@ COMMITS = 'etcd_disk_backend_commit_duration_seconds'
 
 def odd(**settings):
     """Returns the environment variables that load the library with these settings."""
-    return {'LD_PRELOAD': LIBRARY} | {f'ODD_{name.upper()}': str(value) for name, value in settings.items()}
+    return {'LD_PRELOAD': LIBRARY} | {
+        f'ODD_{name.upper()}': str(value) for name, value in settings.items()
+    }
 
 
 def peer_port(member):
@@ -32,11 +35,37 @@ def peer_port(member):
 def use_peer_tls(cluster, *extensions):
     """Gives all members one self-signed ECDSA certificate with these extensions."""
     cert, key = cluster.work / 'peer.crt', cluster.work / 'peer.key'
-    subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', key,
-                    '-out', cert, '-subj', '/CN=peer', *(f'-addext={each}' for each in extensions)], check=True, capture_output=True)
+    subprocess.run(
+        [
+            'openssl',
+            'req',
+            '-x509',
+            '-newkey',
+            'ec',
+            '-pkeyopt',
+            'ec_paramgen_curve:P-256',
+            '-nodes',
+            '-keyout',
+            key,
+            '-out',
+            cert,
+            '-subj',
+            '/CN=peer',
+            *(f'-addext={each}' for each in extensions),
+        ],
+        check=True,
+        capture_output=True,
+    )
     for member in cluster.members:
         member.peer_url = member.peer_url.replace('http:', 'https:')
-        member.flags += ['--peer-cert-file', cert, '--peer-key-file', key, '--peer-trusted-ca-file', cert]
+        member.flags += [
+            '--peer-cert-file',
+            cert,
+            '--peer-key-file',
+            key,
+            '--peer-trusted-ca-file',
+            cert,
+        ]
 
 
 class NetworkTest(FastTestCase):
@@ -52,15 +81,31 @@ class NetworkTest(FastTestCase):
 
     def test_a_peer_is_accepted_if_any_of_its_reverse_names_matches(self):
         names = 'm.clients.example', 'm.peers.example', 'm.metrics.example'
-        for source in ({'records': [('1.0.0.127.in-addr.arpa', PTR, dns_name(name)) for name in names]},
-                       {'hosts': f'127.0.0.1 localhost\n127.0.0.1 {" ".join(names)}'}):
+        for source in (
+            {'records': [('1.0.0.127.in-addr.arpa', PTR, dns_name(name)) for name in names]},
+            {'hosts': f'127.0.0.1 localhost\n127.0.0.1 {" ".join(names)}'},
+        ):
             cluster = self.cluster(1)
             use_peer_tls(cluster, 'subjectAltName=DNS:*.peers.example')
             self.name_members(cluster, **source)
-            member, = cluster.start()
-            ask = ['curl', '-ksf', '--cert', 'peer.crt', '--key', 'peer.key', f'https://127.0.0.1:{peer_port(member)}/version']
-            self.assertEqual(subprocess.run(ask, cwd=cluster.work, capture_output=True).returncode, 0, member.log_tail())
-            subprocess.run([*ask, '--interface', '127.0.0.9'], cwd=cluster.work, capture_output=True)
+            (member,) = cluster.start()
+            ask = [
+                'curl',
+                '-ksf',
+                '--cert',
+                'peer.crt',
+                '--key',
+                'peer.key',
+                f'https://127.0.0.1:{peer_port(member)}/version',
+            ]
+            self.assertEqual(
+                subprocess.run(ask, cwd=cluster.work, capture_output=True).returncode,
+                0,
+                member.log_tail(),
+            )
+            subprocess.run(
+                [*ask, '--interface', '127.0.0.9'], cwd=cluster.work, capture_output=True
+            )
             member.expect_log('does not match any of DNSNames')
 
     def test_a_member_joins_although_the_first_address_of_each_name_is_silent(self):
@@ -79,7 +124,9 @@ class NetworkTest(FastTestCase):
         self.assertEqual(second.contents(), written)
 
     def test_a_peer_with_a_new_address_is_reached_before_the_old_one_times_out(self):
-        cluster = self.cluster(2, '--election-timeout=50000', '--raft-read-timeout=1h', '--log-level=debug')
+        cluster = self.cluster(
+            2, '--election-timeout=50000', '--raft-read-timeout=1h', '--log-level=debug'
+        )
         first, second = cluster.members
         self.name_members(cluster, 'pod.test', hosts='127.0.0.2 pod.test')
         # The kernel drops further connection requests while the accept queue is full.
@@ -98,15 +145,23 @@ class NetworkTest(FastTestCase):
 
     def test_a_name_in_the_initial_cluster_matches_any_of_its_addresses(self):
         for host in 'two.test', 'localhost', 'listed.test.':
-            member, = self.cluster(1).members
-            self.name_members(member.cluster, host, hosts='127.0.0.5 listed.test\n127.0.0.1 Listed.test')
+            (member,) = self.cluster(1).members
+            self.name_members(
+                member.cluster, host, hosts='127.0.0.5 listed.test\n127.0.0.1 Listed.test'
+            )
             flag = '--initial-advertise-peer-urls'
-            self.assertIn('resolved urls', member.startup_error(flag, f'http://127.0.0.3:{peer_port(member)}'))
+            self.assertIn(
+                'resolved urls', member.startup_error(flag, f'http://127.0.0.3:{peer_port(member)}')
+            )
             member.start(flag, f'http://127.0.0.1:{peer_port(member)}')
 
     def test_srv_discovery_uses_the_search_domains_and_all_addresses(self):
-        member, = self.cluster(1).members
-        record = '_etcd-server._tcp.etcd.cluster.test', SRV, struct.pack('>3H', 0, 0, peer_port(member)) + dns_name('two.test')
+        (member,) = self.cluster(1).members
+        record = (
+            '_etcd-server._tcp.etcd.cluster.test',
+            SRV,
+            struct.pack('>3H', 0, 0, peer_port(member)) + dns_name('two.test'),
+        )
         self.name_members(member.cluster, '127.0.0.1', records=[record])
         without_initial_cluster = member.identity_flags()[:-2]
         member.identity_flags = lambda: without_initial_cluster
@@ -125,11 +180,14 @@ class NetworkTest(FastTestCase):
             with connection:
                 self.assertEqual(source, '127.0.0.7')
                 return b'/raft/stream' in connection.recv(4096)
+
         wait_until(opens_a_stream, member.log)
 
     def test_an_ecdsa_certificate_without_the_usage_for_signing_works_under_tls_1_2(self):
         cluster = self.cluster(2, '--tls-max-version=TLS1.2')
-        use_peer_tls(cluster, 'subjectAltName=IP:127.0.0.1', 'keyUsage=critical,keyAgreement,keyCertSign')
+        use_peer_tls(
+            cluster, 'subjectAltName=IP:127.0.0.1', 'keyUsage=critical,keyAgreement,keyCertSign'
+        )
         leader, follower = cluster.start()
         self.assertEqual(leader.put({'k': 'v'}), follower.contents())
 
@@ -144,7 +202,7 @@ class FileSystemTest(FastTestCase):
         }
         for name, blocks in reports.items():
             with self.subTest(name):
-                member, = self.cluster(1).members
+                (member,) = self.cluster(1).members
                 member.environment = odd(blocks=blocks)
                 member.start()
                 written = member.put({'key': 'value'})
@@ -153,10 +211,12 @@ class FileSystemTest(FastTestCase):
 
     def test_a_member_needs_none_of_the_optional_system_calls(self):
         for error in errno.ENOSYS, errno.EPERM, errno.EOPNOTSUPP:
-            member, = self.cluster(1).members
+            (member,) = self.cluster(1).members
             member.environment = odd(errno=error)
             member.start('--unsafe-no-fsync=false', '--memory-mlock')
-            written = member.put({os.urandom(200000).hex(): os.urandom(300000).hex() for _ in range(8)})
+            written = member.put(
+                {os.urandom(200000).hex(): os.urandom(300000).hex() for _ in range(8)}
+            )
             self.assertEqual(member.stop(), -signal.SIGTERM)
             (target := member.cluster.work / 'backups').mkdir()
             member.start(f'--backup-to=file://{target}', '--backup-log-every=1s')
@@ -167,21 +227,28 @@ class FileSystemTest(FastTestCase):
         source = self.member()
         written = source.put({'k': 'v'})
         source.stop()
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         member.environment = odd(smb=1)
-        check_output('mainstayutl', 'snapshot', 'restore', source.dir, *member.identity_flags(), env=os.environ | member.environment)
+        check_output(
+            'mainstayutl',
+            'snapshot',
+            'restore',
+            source.dir,
+            *member.identity_flags(),
+            env=os.environ | member.environment,
+        )
         member.start()
         self.assertEqual(member.contents(), written)
 
     def test_a_takeover_works_where_a_directory_with_open_files_cannot_be_renamed(self):
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         unpack_etcd_member(member.cluster, '3.7')
         member.environment = odd(smb=1)
         member.start()
         self.assertIn('took over the data directory', member.log())
 
     def test_slow_syncs_of_the_store_show_in_the_backend_commit_histogram(self):
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         member.environment = odd(slow_sync='/member/store/')
         member.start()
         member.put({str(i): 'v' for i in range(20)})
@@ -189,7 +256,7 @@ class FileSystemTest(FastTestCase):
         self.assertGreater(int(buckets['+Inf']), int(buckets['0.256']))
 
     def test_writes_show_in_the_backend_commit_histogram_without_a_flush(self):
-        member, = self.cluster(1).start()
+        (member,) = self.cluster(1).start()
         began = time.monotonic()
         before = member.metric(COMMITS + '_count')
 

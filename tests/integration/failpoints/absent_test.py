@@ -2,6 +2,7 @@
 
 Tests that a server that was built without MAINSTAY_FAILPOINTS has no failpoints.
 """
+
 import re
 
 from tests.harness import FastTestCase, binary, main
@@ -10,10 +11,16 @@ from tests.harness.failpoints import Failpoints
 
 class AbsentTest(FastTestCase):
     def test_the_binary_contains_neither_failpoints_nor_their_variables(self):
-        self.assertEqual(re.findall(b'GOFAIL_|raftBeforeSave|garbageCollection\0|failpoint panic', binary('mainstay').read_bytes()), [])
+        self.assertEqual(
+            re.findall(
+                b'GOFAIL_|raftBeforeSave|garbageCollection\0|failpoint panic',
+                binary('mainstay').read_bytes(),
+            ),
+            [],
+        )
 
     def test_the_server_ignores_the_variables(self):
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         failpoints = Failpoints(member)
         failpoints.launch('raftBeforeSave=panic;walNewSegmentBeforeSync=panic')
         self.assertTrue(member.wait_ready(), member.log())

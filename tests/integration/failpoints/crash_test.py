@@ -8,6 +8,7 @@ MAINSTAY_FAILPOINT       A regular expression. Only the failpoints whose names m
 MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints many times. With the value N, the test
                          crashes the member at each of the first N visits in turn. The default is 1.
 """
+
 import contextlib
 import http.client
 import os
@@ -31,10 +32,16 @@ def scenario(*patterns):
 
     def decorate(method):
         def test(self):
-            names = [name for name in self.all_names if re.fullmatch('|'.join(patterns), name) and re.search(SELECTED, name)]
+            names = [
+                name
+                for name in self.all_names
+                if re.fullmatch('|'.join(patterns), name) and re.search(SELECTED, name)
+            ]
             if names:
                 method(self, names)
+
         return test
+
     return decorate
 
 
@@ -51,7 +58,9 @@ class Rig:
 
     def write(self, member=None, size=10):
         self.writes += 1
-        self.acknowledged |= (member or self.victim).put({f'key{self.writes}': str(self.writes).ljust(size, 'v')})
+        self.acknowledged |= (member or self.victim).put(
+            {f'key{self.writes}': str(self.writes).ljust(size, 'v')}
+        )
 
     def compact(self):
         self.victim.put({'overwritten': 'old'})
@@ -66,15 +75,21 @@ class Rig:
         status = to.call('maintenance/status', {})
         for member in self.members:
             if member is not to and member.is_leader():
-                member.post('maintenance/transfer-leadership', {'targetID': status['header']['member_id']})
+                member.post(
+                    'maintenance/transfer-leadership', {'targetID': status['header']['member_id']}
+                )
 
     def wait_for_panic(self, name, trigger=lambda: None):
         """Calls `trigger` until the victim exits, which must be because of the failpoint."""
+
         def attempt():
             if not self.victim.is_running():
                 return True
-            with contextlib.suppress(OSError, http.client.HTTPException):  # The crash breaks the connection.
+            with contextlib.suppress(
+                OSError, http.client.HTTPException
+            ):  # The crash breaks the connection.
                 trigger()
+
         wait_until(attempt, lambda: f'{name} was not reached\n{self.cluster.logs()}')
         assert self.failpoints[self.victim].panicked_at(name), self.victim.log_tail()
 
@@ -117,7 +132,9 @@ class Rig:
         assert len({response['hash'] for response in hashes}) == 1, hashes
         # The history up to the last check must be unchanged too, unless it has been compacted since.
         if self.last_hash and self.last_hash['compact_revision'] == hashes[0]['compact_revision']:
-            again = self.victim.call('maintenance/hashkv', {'revision': self.last_hash['hash_revision']})
+            again = self.victim.call(
+                'maintenance/hashkv', {'revision': self.last_hash['hash_revision']}
+            )
             assert again['hash'] == self.last_hash['hash'], (again, self.last_hash)
         self.last_hash = hashes[0]
         self.check_logs(undamaged)
@@ -132,9 +149,21 @@ class CrashTest(TestCase):
             cls.all_names = rig.failpoints[rig.victim].names()
 
     def test_each_failpoint_has_a_scenario(self):
-        self.assertEqual([name for name in self.all_names if not re.fullmatch('|'.join(PATTERNS), name)], [])
-        self.assertEqual([pattern for pattern in PATTERNS if not any(re.fullmatch(pattern, name) for name in self.all_names)], [])
-        self.assertTrue(any(re.search(SELECTED, name) for name in self.all_names), 'MAINSTAY_FAILPOINT matches nothing')
+        self.assertEqual(
+            [name for name in self.all_names if not re.fullmatch('|'.join(PATTERNS), name)], []
+        )
+        self.assertEqual(
+            [
+                pattern
+                for pattern in PATTERNS
+                if not any(re.fullmatch(pattern, name) for name in self.all_names)
+            ],
+            [],
+        )
+        self.assertTrue(
+            any(re.search(SELECTED, name) for name in self.all_names),
+            'MAINSTAY_FAILPOINT matches nothing',
+        )
 
     @contextlib.contextmanager
     def round(self, name):
@@ -143,8 +172,10 @@ class CrashTest(TestCase):
             yield
         except Exception as error:
             test = self.id().removeprefix('__main__.')
-            error.add_note(f'Repeat with: MAINSTAY_FAILPOINT={name} MAINSTAY_FAILPOINT_HITS={HITS} '
-                           f'tools/dev python {sys.argv[0]} BIN_DIR {test}')
+            error.add_note(
+                f'Repeat with: MAINSTAY_FAILPOINT={name} MAINSTAY_FAILPOINT_HITS={HITS} '
+                f'tools/dev python {sys.argv[0]} BIN_DIR {test}'
+            )
             raise
 
     def started(self, size, *flags):
@@ -183,20 +214,43 @@ class CrashTest(TestCase):
 
     # Scenarios with one member.
 
-    @scenario('(rocksIdentity|memberId|history|membersCopy|etcdGuard).*', '(other|storeDir).*Sync', 'beforeApplyOneConfChange',
-              *(['(walNewSegment|(newest|synced)Mark|rocks(Current|Manifest|Options)|(wal|member)Dir).*'] if HITS > 1 else []))
+    @scenario(
+        '(rocksIdentity|memberId|history|membersCopy|etcdGuard).*',
+        '(other|storeDir).*Sync',
+        'beforeApplyOneConfChange',
+        *(
+            [
+                '(walNewSegment|(newest|synced)Mark|rocks(Current|Manifest|Options)|(wal|member)Dir).*'
+            ]
+            if HITS > 1
+            else []
+        ),
+    )
     def test_first_startup(self, names):
         self.crash_in_new_directories(names, lambda rig: rig.restart_and_check)
 
     @scenario('other.*Rename')
     def test_creating_a_self_signed_certificate(self, names):
         def prepare(rig):
-            rig.victim.flags += ['--auto-tls', f'--listen-metrics-urls=https://127.0.0.1:{rig.cluster.reserve_port()}']
+            rig.victim.flags += [
+                '--auto-tls',
+                f'--listen-metrics-urls=https://127.0.0.1:{rig.cluster.reserve_port()}',
+            ]
             return rig.restart_and_check
+
         self.crash_in_new_directories(names, prepare)
 
-    @scenario('takeover.*', 'wal(Before|After)Rename',
-              *(['(walNewSegment|rocks|memberId|etcdGuard|indexCheckpoint|valueLog|other.*Sync|.*Dir).*'] if HITS > 1 else []))
+    @scenario(
+        'takeover.*',
+        'wal(Before|After)Rename',
+        *(
+            [
+                '(walNewSegment|rocks|memberId|etcdGuard|indexCheckpoint|valueLog|other.*Sync|.*Dir).*'
+            ]
+            if HITS > 1
+            else []
+        ),
+    )
     def test_takeover(self, names):
         def prepare(rig):
             member = rig.victim
@@ -206,12 +260,19 @@ class CrashTest(TestCase):
             def restart_and_check():
                 member.start()
                 self.assertEqual(describe(member), state)
-                self.assertEqual((files(member.dir / 'member/snap.etcd'), files(member.wal / 'wal.etcd')), etcd_files)
+                self.assertEqual(
+                    (files(member.dir / 'member/snap.etcd'), files(member.wal / 'wal.etcd')),
+                    etcd_files,
+                )
                 rig.check_logs([member])
+
             return restart_and_check
+
         self.crash_in_new_directories(names, prepare)
 
-    @scenario('(newest|synced)Mark.*', 'rocks(Current|Options).*', '(wal|member)Dir.*', 'beforePublishing')
+    @scenario(
+        '(newest|synced)Mark.*', 'rocks(Current|Options).*', '(wal|member)Dir.*', 'beforePublishing'
+    )
     def test_restart(self, names):
         self.crash_while_starting(self.started(1), names)
 
@@ -224,10 +285,16 @@ class CrashTest(TestCase):
             with open(rig.victim.wal_segments()[-1], 'r+b') as segment:
                 segment.seek(1 << 16)
                 segment.write(b'torn' * 128)
+
         self.crash_while_starting(rig, names, tear)
 
-    @scenario('raft(Before|After)Save', 'raftBeforeAdvance', 'wal(Before|After)Sync', 'beforeApplyOneEntryNormal',
-              '(before|after)(Commit|WritebackBuf)')
+    @scenario(
+        'raft(Before|After)Save',
+        'raftBeforeAdvance',
+        'wal(Before|After)Sync',
+        'beforeApplyOneEntryNormal',
+        '(before|after)(Commit|WritebackBuf)',
+    )
     def test_writes(self, names):
         self.crash_while_running(self.started(1), names)
 
@@ -236,7 +303,11 @@ class CrashTest(TestCase):
         rig = self.started(1, '--compaction-batch-limit=1')
         self.crash_while_running(rig, names, rig.compact)
 
-    @scenario('defragBeforeCopy', '(valueLog|garbageCollection|rocksTable|rocksManifest|storeDir).*', SNAPSHOT_RECORD)
+    @scenario(
+        'defragBeforeCopy',
+        '(valueLog|garbageCollection|rocksTable|rocksManifest|storeDir).*',
+        SNAPSHOT_RECORD,
+    )
     def test_flush_and_garbage_collection(self, names):
         rig = self.started(1, '--snapshot-count=1')
         self.crash_while_running(rig, names, rig.defragment)
@@ -254,10 +325,14 @@ class CrashTest(TestCase):
 
         def watch():
             # The connection stays open until the cluster is closed.
-            requests = '{"create_request": {"key": "%s", "start_revision": 1}}{"progress_request": {}}' % encode('key1')
+            requests = (
+                '{"create_request": {"key": "%s", "start_revision": 1}}{"progress_request": {}}'
+                % encode('key1')
+            )
             connection = rig.victim.connect()
             connection.request('POST', '/v3/watch', requests)
             connection.getresponse().readline()
+
         self.crash_while_running(rig, names, watch)
 
     @scenario('plantedStaleRead')
@@ -266,6 +341,7 @@ class CrashTest(TestCase):
 
         def read():
             rig.victim.connect().request('POST', '/v3/kv/range', '{"key": "%s"}' % encode('key1'))
+
         self.crash_while_running(rig, names, read)
 
     @scenario('beforeRangeStreamChunk')
@@ -273,7 +349,13 @@ class CrashTest(TestCase):
         rig = self.started(1)
 
         def read_all_keys():
-            rig.victim.send_raw(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/RangeStream', bytes([0x0a, 1, 0, 0x12, 1, 0])))
+            rig.victim.send_raw(
+                http2.HANDSHAKE
+                + http2.grpc_call(
+                    1, '/etcdserverpb.KV/RangeStream', bytes([0x0A, 1, 0, 0x12, 1, 0])
+                )
+            )
+
         self.crash_while_running(rig, names, read_all_keys)
 
     @scenario('backup.*')
@@ -282,14 +364,23 @@ class CrashTest(TestCase):
             with self.round(name), Cluster(1) as cluster:
                 rig, target = Rig(cluster), cluster.work / 'target'
                 target.mkdir()
-                rig.victim.flags += [f'--backup-to=file://{target}', '--backup-log-every=100ms', '--backup-keep-log=1d']
+                rig.victim.flags += [
+                    f'--backup-to=file://{target}',
+                    '--backup-log-every=100ms',
+                    '--backup-keep-log=1d',
+                ]
                 rig.failpoints[rig.victim].launch(f'{name}=panic')
                 rig.wait_for_panic(name, lambda: READY in rig.victim.log() and rig.write())
                 rig.restart_and_check()
                 # Despite the files that the crash left on the target, a full backup and the newest write must arrive.
                 at = revision(rig.victim)
-                wait_until(lambda: f'\nmainstay_backup_log_revision {at}\n' in rig.victim.metrics()
-                           and list(target.glob('*/snapshots/*.json')), rig.victim.log)
+                wait_until(
+                    lambda: (
+                        f'\nmainstay_backup_log_revision {at}\n' in rig.victim.metrics()
+                        and list(target.glob('*/snapshots/*.json'))
+                    ),
+                    rig.victim.log,
+                )
 
     # Scenarios with three members.
 
@@ -303,6 +394,7 @@ class CrashTest(TestCase):
             rig.move_leadership(to=rig.victim)
             for path in 'lease/keepalive', 'lease/timetolive':
                 follower.post(path, lease)
+
         self.crash_while_running(rig, names, forward_lease_requests)
 
     @scenario('raftBeforeFollowerSend', 'raft(Before|After)Save')
@@ -311,7 +403,9 @@ class CrashTest(TestCase):
         rig.move_leadership(to=rig.others[0])
         self.crash_while_running(rig, names, lambda: rig.move_leadership(to=rig.others[0]))
 
-    @scenario('raft.*Snap', 'raftAfterWALRelease', 'apply.*OpenSnapshot', '(storeCurrent|walNewSegment).*')
+    @scenario(
+        'raft.*Snap', 'raftAfterWALRelease', 'apply.*OpenSnapshot', '(storeCurrent|walNewSegment).*'
+    )
     def test_snapshot_installation(self, names):
         rig = self.started(3, '--snapshot-count=2', '--snapshot-catchup-entries=1')
 
@@ -329,14 +423,21 @@ class CrashTest(TestCase):
             for member in rig.others:
                 member.call('kv/range', {'key': encode('barrier')})
                 member.call('maintenance/defragment', {})
-            wait_until(lambda: all(rig.failpoints[member].count(SNAPSHOT_RECORD) for member in rig.others), rig.cluster.logs)
+            wait_until(
+                lambda: all(rig.failpoints[member].count(SNAPSHOT_RECORD) for member in rig.others),
+                rig.cluster.logs,
+            )
             rig.failpoints[rig.victim].launch(f'{name}=panic')
             # Return False, to try again, if the victim starts without crashing. That happens if the snapshot records
             # came from a flush before the writes, because the victim then needs no snapshot.
             return not rig.victim.wait_ready()
+
         for name in names:
             with self.round(name):
-                wait_until(lambda: fall_behind_and_crash(name), lambda: f'{name} was not reached\n{rig.cluster.logs()}')
+                wait_until(
+                    lambda: fall_behind_and_crash(name),
+                    lambda: f'{name} was not reached\n{rig.cluster.logs()}',
+                )
                 rig.wait_for_panic(name)
                 rig.restart_and_check()
 
@@ -347,6 +448,7 @@ class CrashTest(TestCase):
         def damage():
             for pointer in rig.victim.dir.glob('member/store*/CURRENT'):
                 pointer.write_text('MANIFEST-999999\n')
+
         self.crash_while_starting(rig, names, damage, was_damaged=True)
 
     @scenario('logIncomplete.*', 'wal(Before|After)Rename')
@@ -356,6 +458,7 @@ class CrashTest(TestCase):
         def damage():
             with open(rig.victim.wal_segments()[-1], 'r+b') as segment:
                 segment.write(bytes(512))
+
         for name in names:
             self.crash_while_starting(rig, [name], damage, was_damaged=True)
             self.assertTrue(rig.victim.wait_for_log('the Raft log is complete again'), name)

@@ -2,6 +2,7 @@
 
 The command-line tools explain a beginner's mistakes, and stay compatible with scripts for etcdctl.
 """
+
 import os
 import pty
 
@@ -11,14 +12,16 @@ from tests.harness import FastTestCase, binary, check_output, main, run, tls_con
 class AdviceTest(FastTestCase):
     def setUp(self):
         self.c = self.cluster(1)
-        self.m, = self.c.members
+        (self.m,) = self.c.members
 
     def start_with_tls(self):
         for arguments in ('member', 'm1', '127.0.0.1'), ('client', 'admin'):
             check_output('mainstayutl', 'cert', *arguments, cwd=self.c.work)
         certs = self.c.work / 'certs'
         self.m.peer_url = self.m.peer_url.replace('http:', 'https:')
-        self.m.tls = tls_context(certs / 'admin/ca.crt', certs / 'admin/client.crt', certs / 'admin/client.key')
+        self.m.tls = tls_context(
+            certs / 'admin/ca.crt', certs / 'admin/client.crt', certs / 'admin/client.key'
+        )
         self.m.start('--certs-dir', certs / 'm1')
         return certs
 
@@ -29,10 +32,14 @@ class AdviceTest(FastTestCase):
         return done
 
     def test_a_mistyped_command_fails_unless_etcdctl_accepts_it(self):
-        for *command, advice in (('mainstayctl', 'backup', 'staus', '\tstatus'), ('mainstayctl', 'member', 'lst', '\tlist'),
-                                 ('mainstayutl', 'cert', 'membr', '--out=x', '\tmember'), ('mainstayctl', 'help', 'x', 'Unknown'),
-                                 ('mainstayctl', 'backup', 'restore', 'mainstayutl restore'),
-                                 ('mainstayctl', 'get', 'k', '--endpoint=x', 'did you mean --endpoints')):
+        for *command, advice in (
+            ('mainstayctl', 'backup', 'staus', '\tstatus'),
+            ('mainstayctl', 'member', 'lst', '\tlist'),
+            ('mainstayutl', 'cert', 'membr', '--out=x', '\tmember'),
+            ('mainstayctl', 'help', 'x', 'Unknown'),
+            ('mainstayctl', 'backup', 'restore', 'mainstayutl restore'),
+            ('mainstayctl', 'get', 'k', '--endpoint=x', 'did you mean --endpoints'),
+        ):
             self.assertEqual(self.expect(1, advice, *command).stdout, '')
         etcdctl = self.c.work / 'etcdctl'
         etcdctl.symlink_to(binary('mainstayctl'))
@@ -46,29 +53,60 @@ class AdviceTest(FastTestCase):
             self.assertIn('Git SHA', run(program, '--version').stdout)
 
     def test_a_flag_beside_its_variable_is_explained(self):
-        done = self.expect(1, 'unset ETCDCTL_ENDPOINTS', 'mainstayctl', '--endpoints=a:1', 'get', 'k', ETCDCTL_ENDPOINTS='b:1')
+        done = self.expect(
+            1,
+            'unset ETCDCTL_ENDPOINTS',
+            'mainstayctl',
+            '--endpoints=a:1',
+            'get',
+            'k',
+            ETCDCTL_ENDPOINTS='b:1',
+        )
         self.assertNotIn('{', done.stderr)
 
     def test_a_certs_dir_supplies_the_tls_files(self):
         certs = self.start_with_tls()
         get = ('mainstayctl', '--endpoints', self.m.address, '--command-timeout=60s', 'get', 'k')
         self.expect(0, '', *get, ETCDCTL_CERTS_DIR=str(certs / 'admin'))
-        self.expect(0, '', *get, '--certs-dir', certs / 'm1', ETCDCTL_CERT='missing', ETCDCTL_CERTS_DIR='missing')
+        self.expect(
+            0,
+            '',
+            *get,
+            '--certs-dir',
+            certs / 'm1',
+            ETCDCTL_CERT='missing',
+            ETCDCTL_CERTS_DIR='missing',
+        )
         self.expect(128, 'missing', *get, '--certs-dir', certs / 'admin', '--cacert=missing')
         self.expect(128, 'has no client.crt', *get, '--certs-dir', certs)
         self.expect(128, '--certs-dir', *get, '--certs-dir=')
 
     def test_a_peer_port_is_named_while_the_command_waits(self):
         certs = self.start_with_tls()
-        for flags in (self.m.peer_url, '--certs-dir', certs / 'admin'), (self.m.peer_url.replace('https:', 'http:'),):
-            waiting = self.c.spawn('mainstayctl', 'get', 'k', '--command-timeout=1h', '--endpoints', *flags)
+        for flags in (
+            (self.m.peer_url, '--certs-dir', certs / 'admin'),
+            (self.m.peer_url.replace('https:', 'http:'),),
+        ):
+            waiting = self.c.spawn(
+                'mainstayctl', 'get', 'k', '--command-timeout=1h', '--endpoints', *flags
+            )
             waiting.expect_log('is a peer port')
             self.assertTrue(waiting.is_running())
 
     def test_only_a_terminal_hears_of_a_member_that_has_not_started_yet(self):
-        get = ('mainstayctl', 'put', 'k', 'v', '--command-timeout=60s', '--endpoints', self.m.address)
+        get = (
+            'mainstayctl',
+            'put',
+            'k',
+            'v',
+            '--command-timeout=60s',
+            '--endpoints',
+            self.m.address,
+        )
         script = self.c.spawn(*get)
-        screen, terminal = (self.enterContext(open(end, 'r+b', buffering=0)) for end in pty.openpty())
+        screen, terminal = (
+            self.enterContext(open(end, 'r+b', buffering=0)) for end in pty.openpty()
+        )
         person = self.c.spawn(*get, stderr=terminal)
         self.assertRegex(screen.readline(), b'^Hint: .* nothing listens there')
         self.m.start()

@@ -2,6 +2,7 @@
 
 Tests that the calls that list leases or their keys never show a large write half done.
 """
+
 import concurrent.futures
 
 from tests.harness import FastTestCase, encode, main
@@ -18,9 +19,15 @@ class AtomicLeasesTest(FastTestCase):
         member = self.member(f'--max-txn-ops={KEYS_PER_TXN}')
         member.call('lease/grant', {'ID': LEASE, 'TTL': 3600})
         for first in range(0, KEYS, KEYS_PER_TXN):
-            puts = [{'request_put': {'key': encode(f'k{number:05}'),
-                                     'lease': '0' if number % leased_every else LEASE}}
-                    for number in range(first, first + KEYS_PER_TXN)]
+            puts = [
+                {
+                    'request_put': {
+                        'key': encode(f'k{number:05}'),
+                        'lease': '0' if number % leased_every else LEASE,
+                    }
+                }
+                for number in range(first, first + KEYS_PER_TXN)
+            ]
             member.call('kv/txn', {'success': puts})
         return member
 
@@ -41,6 +48,7 @@ class AtomicLeasesTest(FastTestCase):
         def check():
             if 'leases' not in member.call('lease/leases', {}):
                 self.assertNotIn('count', member.call('kv/range', ALL_KEYS | {'count_only': True}))
+
         self.repeat_during(member, 'lease/revoke', {'ID': LEASE}, check)
 
     def test_the_keys_of_a_lease_are_listed_as_before_or_after_a_range_delete(self):
@@ -50,6 +58,7 @@ class AtomicLeasesTest(FastTestCase):
         def check():
             listed = member.call('lease/timetolive', {'ID': LEASE, 'keys': True}).get('keys', [])
             self.assertIn(len(listed), (0, KEYS // 100))
+
         self.repeat_during(member, 'kv/deleterange', ALL_KEYS, check)
 
 

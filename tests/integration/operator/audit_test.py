@@ -1,16 +1,25 @@
 """Tests what the audit log records, and what it must never contain."""
+
 import base64
 import json
 import socket
 
-from tests.harness import FastTestCase, encode, http2, main, self_signed_certificate, tls_context, wait_until
+from tests.harness import (
+    FastTestCase,
+    encode,
+    http2,
+    main,
+    self_signed_certificate,
+    tls_context,
+    wait_until,
+)
 
 DENIED = 'etcdserver: permission denied'
 
 
 class AuditTest(FastTestCase):
     def setUp(self):
-        self.m, = self.cluster(1).members
+        (self.m,) = self.cluster(1).members
         self.path = self.m.cluster.work / 'audit.log'
         self.m.flags.append(f'--audit-log-file={self.path}')
 
@@ -21,35 +30,57 @@ class AuditTest(FastTestCase):
     def summary(self, *fields):
         """Stops the member, which writes all records. Returns the name of the method and `fields` for each record."""
         self.m.stop()
-        return [(record['method'].rpartition('/')[2], *map(record.get, fields)) for record in self.records()]
+        return [
+            (record['method'].rpartition('/')[2], *map(record.get, fields))
+            for record in self.records()
+        ]
 
     def test_reads_and_writes_are_recorded_with_their_keys_and_results(self):
         self.m.start()
         connection = self.m.begin_call('kv/put', {'key': encode('/a'), 'value': encode('secret')})
         connection.getresponse().read()
         self.m.ctl('get', '--prefix', '/')
-        self.m.ctl('txn', input='value("/a") = "other secret"\n\nput /b secret\n\ndel /a\nget /c\n\n')
+        self.m.ctl(
+            'txn', input='value("/a") = "other secret"\n\nput /b secret\n\ndel /a\nget /c\n\n'
+        )
         lease = self.m.ctl('lease', 'grant', '600').split()[1]
         self.m.ctl('lease', 'keep-alive', '--once', lease)
         self.m.ctl('lease', 'revoke', lease)
-        self.m.begin_call('watch', {'create_request': {'key': encode('/w'), 'filters': ['NOPUT', 'NODELETE']}}).getresponse().readline()
+        self.m.begin_call(
+            'watch', {'create_request': {'key': encode('/w'), 'filters': ['NOPUT', 'NODELETE']}}
+        ).getresponse().readline()
         self.m.post('kv/range', {'key': encode('/a'), 'revision': 99})
         self.m.get('/health')
-        txn = {'compare': [{'target': 'VALUE', 'key': '/a', 'value_size': 12}],
-               'success': [{'request_put': {'key': '/b', 'value_size': 6}}],
-               'failure': [{'request_delete_range': {'key': '/a'}}, {'request_range': {'key': '/c'}}]}
-        self.assertEqual(self.summary('request', 'result', 'revision'), [
-            ('Put', {'key': '/a', 'value_size': 6}, 'OK', 2),
-            ('Range', {'key': '/', 'range_end': '0'}, 'OK', 2),
-            ('Txn', txn, 'OK', 3),
-            ('LeaseGrant', {'TTL': 600}, 'OK', 3),
-            ('LeaseRevoke', {'ID': lease.lstrip('0')}, 'OK', 3),
-            ('Watch', {'create_request': {'key': '/w', 'filters': ['NOPUT', 'NODELETE']}}, 'OK', None),
-            ('Range', {'key': '/a', 'revision': 99}, 'OutOfRange', None)])
+        txn = {
+            'compare': [{'target': 'VALUE', 'key': '/a', 'value_size': 12}],
+            'success': [{'request_put': {'key': '/b', 'value_size': 6}}],
+            'failure': [{'request_delete_range': {'key': '/a'}}, {'request_range': {'key': '/c'}}],
+        }
+        self.assertEqual(
+            self.summary('request', 'result', 'revision'),
+            [
+                ('Put', {'key': '/a', 'value_size': 6}, 'OK', 2),
+                ('Range', {'key': '/', 'range_end': '0'}, 'OK', 2),
+                ('Txn', txn, 'OK', 3),
+                ('LeaseGrant', {'TTL': 600}, 'OK', 3),
+                ('LeaseRevoke', {'ID': lease.lstrip('0')}, 'OK', 3),
+                (
+                    'Watch',
+                    {'create_request': {'key': '/w', 'filters': ['NOPUT', 'NODELETE']}},
+                    'OK',
+                    None,
+                ),
+                ('Range', {'key': '/a', 'revision': 99}, 'OutOfRange', None),
+            ],
+        )
         put, read, txn, grant, *_ = self.records()
-        self.assertEqual((put['member'], put['client']), ('m1', '%s:%d' % connection.sock.getsockname()))
+        self.assertEqual(
+            (put['member'], put['client']), ('m1', '%s:%d' % connection.sock.getsockname())
+        )
         self.assertRegex(put['time'], r'^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$')
-        self.assertEqual((read['count'], txn['succeeded'], grant['lease']), (1, False, lease.lstrip('0')))
+        self.assertEqual(
+            (read['count'], txn['succeeded'], grant['lease']), (1, False, lease.lstrip('0'))
+        )
         self.assertEqual(self.path.stat().st_mode & 0o777, 0o600)
 
     def test_administration_and_refusals_are_recorded_without_secrets(self):
@@ -60,26 +91,40 @@ class AuditTest(FastTestCase):
         self.m.ctl('--user=root:secret', 'quota', 'set', '/q/', '--keys=9')
         self.m.post('cluster/member/remove', {'ID': 255})
         self.m.post('auth/authenticate', {'name': 'eve', 'password': 'wrong secret'})
-        tokens.append(self.m.call('auth/authenticate', {'name': 'eve', 'password': 'secret'})['token'])
+        tokens.append(
+            self.m.call('auth/authenticate', {'name': 'eve', 'password': 'secret'})['token']
+        )
         self.m.headers = {'Authorization': tokens[1]}
         self.m.post('kv/put', {'key': encode('/a'), 'value': encode('secret')})
-        self.assertIn('secret', self.m.post('kv/put', {'key': encode('/a'), 'value': 'secret, but not base64'})[1])
-        self.m.begin_call('watch', {'create_request': {'key': encode('/w')}}).getresponse().readline()
+        self.assertIn(
+            'secret',
+            self.m.post('kv/put', {'key': encode('/a'), 'value': 'secret, but not base64'})[1],
+        )
+        self.m.begin_call(
+            'watch', {'create_request': {'key': encode('/w')}}
+        ).getresponse().readline()
         self.m.post('maintenance/snapshot', {})
         self.m.headers = {'Authorization': 'secret.1'}
         self.m.post('kv/range', {'key': encode('/a')})
         summary = self.summary('user', 'request', 'result', 'error')
         for expected in (
-                ('UserGrantRole', '', {'user': 'root', 'role': 'root'}, 'OK', None),
-                ('UserAdd', 'root', {'name': 'eve'}, 'OK', None),
-                ('QuotaSet', 'root', {'quota': {'pattern': '/q/', 'keys': 9}}, 'OK', None),
-                ('MemberRemove', 'root', {'ID': 'ff'}, 'NotFound', 'etcdserver: member not found'),
-                ('Authenticate', '', {'name': 'eve'}, 'InvalidArgument', 'etcdserver: authentication failed, invalid user ID or password'),
-                ('Put', 'eve', {'key': '/a', 'value_size': 6}, 'PermissionDenied', DENIED),
-                ('Put', 'eve', {}, 'InvalidArgument', None),
-                ('Watch', 'eve', {'create_request': {'key': '/w'}}, 'PermissionDenied', DENIED),
-                ('Snapshot', 'eve', {}, 'PermissionDenied', DENIED),
-                ('Range', '', {'key': '/a'}, 'Unauthenticated', 'etcdserver: invalid auth token')):
+            ('UserGrantRole', '', {'user': 'root', 'role': 'root'}, 'OK', None),
+            ('UserAdd', 'root', {'name': 'eve'}, 'OK', None),
+            ('QuotaSet', 'root', {'quota': {'pattern': '/q/', 'keys': 9}}, 'OK', None),
+            ('MemberRemove', 'root', {'ID': 'ff'}, 'NotFound', 'etcdserver: member not found'),
+            (
+                'Authenticate',
+                '',
+                {'name': 'eve'},
+                'InvalidArgument',
+                'etcdserver: authentication failed, invalid user ID or password',
+            ),
+            ('Put', 'eve', {'key': '/a', 'value_size': 6}, 'PermissionDenied', DENIED),
+            ('Put', 'eve', {}, 'InvalidArgument', None),
+            ('Watch', 'eve', {'create_request': {'key': '/w'}}, 'PermissionDenied', DENIED),
+            ('Snapshot', 'eve', {}, 'PermissionDenied', DENIED),
+            ('Range', '', {'key': '/a'}, 'Unauthenticated', 'etcdserver: invalid auth token'),
+        ):
             self.assertIn(expected, summary)
         for secret in ['secret', encode('secret'), *tokens]:
             self.assertNotIn(secret, self.path.read_text())
@@ -88,47 +133,71 @@ class AuditTest(FastTestCase):
         self.m.start()
         self.m.enable_auth()
         self.m.post('kv/txn', {'success': [{'request_range': {'key': encode('k' * 1000)}}] * 100})
-        self.m.begin_call('watch', {'create_request': {'key': encode('/w'), 'start_revision': -1}}).getresponse().readline()
+        self.m.begin_call(
+            'watch', {'create_request': {'key': encode('/w'), 'start_revision': -1}}
+        ).getresponse().readline()
         (_, request, refusal), (_, _, watch_result) = self.summary('request', 'result')[-2:]
-        self.assertEqual((request['truncated'], refusal, watch_result), (True, 'InvalidArgument', 'OutOfRange'))
+        self.assertEqual(
+            (request['truncated'], refusal, watch_result), (True, 'InvalidArgument', 'OutOfRange')
+        )
         self.assertLess(len(request['summary']), 2000)
 
     def test_an_excluded_user_appears_only_with_refusals_and_administration(self):
         certificate = self_signed_certificate(self.m.cluster.work, 'apiserver')
         self.m.tls = tls_context(certificate, certificate)
-        self.m.start('--audit-log-exclude-users=apiserver', '--client-cert-auth', f'--trusted-ca-file={certificate}',
-                     f'--cert-file={certificate}', f'--key-file={certificate}')
+        self.m.start(
+            '--audit-log-exclude-users=apiserver',
+            '--client-cert-auth',
+            f'--trusted-ca-file={certificate}',
+            f'--cert-file={certificate}',
+            f'--key-file={certificate}',
+        )
         self.m.put({'/a': ''})
         self.m.contents()
         self.m.is_leader()
-        self.m.begin_call('watch', {'create_request': {'key': encode('/w')}}).getresponse().readline()
+        self.m.begin_call(
+            'watch', {'create_request': {'key': encode('/w')}}
+        ).getresponse().readline()
         self.m.post('kv/put', {'key': encode('/a'), 'lease': 7})
         self.m.call('cluster/member/list', {})
-        self.assertEqual(self.summary('user', 'result'), [('Put', 'apiserver', 'NotFound'), ('MemberList', 'apiserver', 'OK')])
+        self.assertEqual(
+            self.summary('user', 'result'),
+            [('Put', 'apiserver', 'NotFound'), ('MemberList', 'apiserver', 'OK')],
+        )
 
     def test_a_write_is_recorded_with_its_revision_although_its_client_has_canceled_it(self):
         self.m.start()
         with socket.create_connection(('127.0.0.1', self.m.port)) as client:
             # The request and its cancellation arrive together, so the call ends before the write is applied.
-            client.sendall(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.KV/Put', b'\x0a\x02/a') +
-                           http2.frame(http2.RST_STREAM, 0, 1, (8).to_bytes(4, 'big')))
+            client.sendall(
+                http2.HANDSHAKE
+                + http2.grpc_call(1, '/etcdserverpb.KV/Put', b'\x0a\x02/a')
+                + http2.frame(http2.RST_STREAM, 0, 1, (8).to_bytes(4, 'big'))
+            )
             wait_until(lambda: len(self.records()) == 2, self.path.read_text)
-        self.assertEqual(self.summary('request', 'result', 'revision', 'late'),
-                         [('Put', {'key': '/a'}, 'Canceled', None, None), ('Put', {'key': '/a'}, 'OK', 2, True)])
+        self.assertEqual(
+            self.summary('request', 'result', 'revision', 'late'),
+            [('Put', {'key': '/a'}, 'Canceled', None, None), ('Put', {'key': '/a'}, 'OK', 2, True)],
+        )
 
     def test_a_client_cannot_delay_its_record_by_waiting(self):
         self.m.start()
         self.m.call('lock/lock', {'name': encode('/lock')})
         self.m.begin_call('lock/lock', {'name': encode('/lock')})
         wait_until(lambda: len(self.records()) == 3, self.path.read_text)
-        self.assertEqual([(record['request'], record['result']) for record in self.records()],
-                         [({'name': '/lock'}, result) for result in ('Started', 'OK', 'Started')])
+        self.assertEqual(
+            [(record['request'], record['result']) for record in self.records()],
+            [({'name': '/lock'}, result) for result in ('Started', 'OK', 'Started')],
+        )
 
     def test_a_hostile_key_stays_inside_its_record(self):
         self.m.start()
         key = b'"}\n{"user":"root"\\\x1b[2J\x00\xff\xc2\x9b' + '\u202eé'.encode()
         self.m.call('kv/put', {'key': base64.b64encode(key).decode()})
-        self.assertEqual(self.summary('request'), [('Put', {'key': r'\"}\n{\"user\":\"root\"\\\x1b[2J\x00\xff\u009b\u202eé'})])
+        self.assertEqual(
+            self.summary('request'),
+            [('Put', {'key': r'\"}\n{\"user\":\"root\"\\\x1b[2J\x00\xff\u009b\u202eé'})],
+        )
 
     def test_a_line_that_a_crash_has_cut_off_does_not_damage_the_next_record(self):
         self.path.write_text('{"time":')
@@ -144,7 +213,17 @@ class AuditTest(FastTestCase):
             self.m.call('kv/txn', {'compare': [{'key': encode('k' * 1000)}] * 100})
         self.m.stop()
         files = [path.read_text() for path in self.path.parent.glob('audit*.log')]
-        self.assertEqual((len(files), sum(json.loads(line)['result'] == 'OK' for text in files for line in text.splitlines())), (2, 12))
+        self.assertEqual(
+            (
+                len(files),
+                sum(
+                    json.loads(line)['result'] == 'OK'
+                    for text in files
+                    for line in text.splitlines()
+                ),
+            ),
+            (2, 12),
+        )
 
 
 if __name__ == '__main__':

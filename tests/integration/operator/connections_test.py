@@ -1,4 +1,5 @@
 """Tests how mainstayctl connects to members, how it explains connection failures, and how it compares members."""
+
 import concurrent.futures
 import json
 import os
@@ -6,32 +7,61 @@ import socket
 import subprocess
 import threading
 
-from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, http2, main, run, self_signed_certificate, wait_until
+from tests.harness import (
+    TIMEOUT_S,
+    FastTestCase,
+    check_output,
+    encode,
+    http2,
+    main,
+    run,
+    self_signed_certificate,
+    wait_until,
+)
 from tests.integration.backup.cloud_servers import Proxy
 
 FAST_ELECTIONS = '--heartbeat-interval=50', '--election-timeout=500'
 
 
 def environment(**variables):
-    return {**{name: value for name, value in os.environ.items() if not name.lower().endswith('_proxy')}, **variables}
+    return {
+        **{
+            name: value for name, value in os.environ.items() if not name.lower().endswith('_proxy')
+        },
+        **variables,
+    }
 
 
 def last_lines(*commands):
     """Runs mainstayctl commands concurrently and expects them to fail. Returns the last line of each error output."""
     with concurrent.futures.ThreadPoolExecutor(len(commands)) as pool:
-        results = list(pool.map(lambda command: run('mainstayctl', '--command-timeout=1s', *command), commands))
+        results = list(
+            pool.map(lambda command: run('mainstayctl', '--command-timeout=1s', *command), commands)
+        )
     assert all(result.returncode == 1 for result in results), results
     return [result.stderr.splitlines()[-1] for result in results]
 
 
 class ConnectingTest(FastTestCase):
     def assert_reaches(self, endpoint, *flags, **variables):
-        done = run('mainstayctl', '--endpoints', endpoint, '--command-timeout=20s', *flags, 'put', 'k', 'v', env=environment(**variables))
+        done = run(
+            'mainstayctl',
+            '--endpoints',
+            endpoint,
+            '--command-timeout=20s',
+            *flags,
+            'put',
+            'k',
+            'v',
+            env=environment(**variables),
+        )
         self.assertEqual(done.stdout, 'OK\n', done.stderr)
 
     def test_proxy_environment_variables_work_as_in_go(self):
         member = self.member()
-        server = member.cluster.close_later(Proxy({'behind.invalid:2379': member.port}, password='p@ss'))
+        server = member.cluster.close_later(
+            Proxy({'behind.invalid:2379': member.port}, password='p@ss')
+        )
         proxy = server.url
         self.assert_reaches(member.address, http_proxy=proxy, https_proxy=proxy, grpc_proxy=proxy)
         self.assert_reaches(f'0.0.0.0:{member.port}', http_proxy=proxy, HTTP_PROXY=proxy)
@@ -46,15 +76,27 @@ class ConnectingTest(FastTestCase):
             self.assert_reaches(f'{scheme}:{member.port}')
         for kind in ('grpc-proxy', 'gateway'):
             port = member.cluster.reserve_port()
-            member.cluster.spawn('mainstay-proxy', kind, 'start', f'--endpoints=:{member.port}', f'--listen-addr=127.0.0.1:{port}',
-                                 env=environment(http_proxy='http://127.0.0.1:1'))
+            member.cluster.spawn(
+                'mainstay-proxy',
+                kind,
+                'start',
+                f'--endpoints=:{member.port}',
+                f'--listen-addr=127.0.0.1:{port}',
+                env=environment(http_proxy='http://127.0.0.1:1'),
+            )
             self.assert_reaches(f'127.0.0.1:{port}')
 
     def test_tls_1_2_works_with_the_curves_and_ciphers_of_go(self):
         for flags in ((), ('--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256',)):
-            member, = self.cluster(1).members
+            (member,) = self.cluster(1).members
             url = f'https://{member.address}'
-            member.start('--auto-tls', '--tls-max-version=TLS1.2', f'--listen-client-urls={url}', f'--advertise-client-urls={url}', *flags)
+            member.start(
+                '--auto-tls',
+                '--tls-max-version=TLS1.2',
+                f'--listen-client-urls={url}',
+                f'--advertise-client-urls={url}',
+                *flags,
+            )
             self.assert_reaches(url, '--insecure-skip-tls-verify')
 
     def test_the_version_command_prints_the_mainstay_version(self):
@@ -69,7 +111,13 @@ class ErrorHintTest(FastTestCase):
         for member in gone:
             member.kill()
         wait_until(lambda: 'leader' not in left.call('maintenance/status', {}), left.log)
-        commands = (['get', 'k'], ['put', 'k', 'v'], ['member', 'list'], ['alarm', 'list'], ['endpoint', 'health'])
+        commands = (
+            ['get', 'k'],
+            ['put', 'k', 'v'],
+            ['member', 'list'],
+            ['alarm', 'list'],
+            ['endpoint', 'health'],
+        )
         for line in last_lines(*(['--endpoints', left.address, *command] for command in commands)):
             self.assertIn('cannot reach a quorum', line)
             for member in gone:
@@ -81,12 +129,22 @@ class ErrorHintTest(FastTestCase):
         pem = self_signed_certificate(cluster.work, 'both')
         secure = f'https://127.0.0.1:{cluster.reserve_port()}'
         tls = ['--endpoints', secure, '--cacert', pem, '--cert', pem, '--key', pem]
-        alone.launch(f'--listen-client-urls=http://{alone.address},{secure}', '--client-cert-auth',
-                     *(f'--{flag}-file={pem}' for flag in ('cert', 'key', 'trusted-ca')))
-        self.assertIn('etcdserver: no leader', check_output('mainstayctl', *tls, '--command-timeout=30s', 'endpoint', 'status'))
-        for line in last_lines([*tls, 'get', 'k'], [*tls, 'get', 'k', '--consistency=s'], [*tls, 'member', 'list']):
+        alone.launch(
+            f'--listen-client-urls=http://{alone.address},{secure}',
+            '--client-cert-auth',
+            *(f'--{flag}-file={pem}' for flag in ('cert', 'key', 'trusted-ca')),
+        )
+        self.assertIn(
+            'etcdserver: no leader',
+            check_output('mainstayctl', *tls, '--command-timeout=30s', 'endpoint', 'status'),
+        )
+        for line in last_lines(
+            [*tls, 'get', 'k'], [*tls, 'get', 'k', '--consistency=s'], [*tls, 'member', 'list']
+        ):
             self.assertIn('cannot reach a quorum', line)
-        self.assertEqual([alone.get(path)[0] for path in ('/livez', '/readyz', '/health')], [200, 503, 503])
+        self.assertEqual(
+            [alone.get(path)[0] for path in ('/livez', '/readyz', '/health')], [200, 503, 503]
+        )
         waiting = alone.spawn_ctl('--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
         second.launch()
         self.assertEqual(waiting.process.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
@@ -98,9 +156,22 @@ class ErrorHintTest(FastTestCase):
         # `stuck` has no quorum and rejects every put. Pause `healthy` until `stuck` has rejected
         # the put once. The put can then succeed only if mainstayctl retries it on `healthy`.
         healthy.pause()
-        put = stuck.spawn_ctl('--endpoints', healthy.address, '--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
-        wait_until(lambda: any('"Put"' in line and '"Unavailable"' in line and not line.endswith(' 0')
-                               for line in stuck.metrics().splitlines()), stuck.log)
+        put = stuck.spawn_ctl(
+            '--endpoints',
+            healthy.address,
+            '--command-timeout=60s',
+            'put',
+            'k',
+            'v',
+            stdout=subprocess.PIPE,
+        )
+        wait_until(
+            lambda: any(
+                '"Put"' in line and '"Unavailable"' in line and not line.endswith(' 0')
+                for line in stuck.metrics().splitlines()
+            ),
+            stuck.log,
+        )
         healthy.resume()
         self.assertEqual(put.process.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
         self.assertEqual(healthy.contents(), {'k': 'v'})
@@ -109,17 +180,29 @@ class ErrorHintTest(FastTestCase):
         stuck = self.cluster(3, *FAST_ELECTIONS).members[0]
         stuck.launch()
         self.assertTrue(stuck.wait_for_log('serving only status and health requests'))
-        with socket.create_connection(('127.0.0.1', stuck.port), TIMEOUT_S) as connection, connection.makefile('rb') as response:
+        with (
+            socket.create_connection(('127.0.0.1', stuck.port), TIMEOUT_S) as connection,
+            connection.makefile('rb') as response,
+        ):
             connection.sendall(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.KV/Put'))
             frames = response.read()
-        self.assertIn(bytes.fromhex('000004030000000001 00000007'), frames, 'RST_STREAM with REFUSED_STREAM')
+        self.assertIn(
+            bytes.fromhex('000004030000000001 00000007'), frames, 'RST_STREAM with REFUSED_STREAM'
+        )
         self.assertIn(bytes.fromhex('000008070000000000 00000001 00000000'), frames, 'GOAWAY')
 
     def test_hints_distinguish_a_wrong_port_from_a_frozen_member(self):
         member, frozen = self.member(), self.member()
         frozen.pause()
-        causes = {member.peer_url: 'is a peer port', frozen.address: 'does not respond', f'https://{frozen.address}': 'does not respond'}
-        for line, cause in zip(last_lines(*(['--endpoints', endpoint, 'get', 'k'] for endpoint in causes)), causes.values()):
+        causes = {
+            member.peer_url: 'is a peer port',
+            frozen.address: 'does not respond',
+            f'https://{frozen.address}': 'does not respond',
+        }
+        for line, cause in zip(
+            last_lines(*(['--endpoints', endpoint, 'get', 'k'] for endpoint in causes)),
+            causes.values(),
+        ):
             self.assertIn(cause, line)
 
 
@@ -131,18 +214,35 @@ class HashComparisonTest(FastTestCase):
         def write():
             while not stop.is_set():
                 leader.call('kv/put', {'key': encode('busy')})
+
         writer = threading.Thread(target=write)
         writer.start()
         self.addCleanup(lambda: (stop.set(), writer.join()))
         for flags in [()] * 5 + [('--compare',)]:
-            hashes = [row['HashKV'] for row in json.loads(leader.ctl('endpoint', 'hashkv', '--cluster', '-wjson', *flags))]
-            self.assertEqual((len(hashes), len({(each['hash'], each['hash_revision']) for each in hashes})), (3, 1))
+            hashes = [
+                row['HashKV']
+                for row in json.loads(
+                    leader.ctl('endpoint', 'hashkv', '--cluster', '-wjson', *flags)
+                )
+            ]
+            self.assertEqual(
+                (len(hashes), len({(each['hash'], each['hash_revision']) for each in hashes})),
+                (3, 1),
+            )
 
     def test_compare_fails_unless_the_members_are_equal(self):
         one, other = self.member(), self.member()
-        compare = ['--endpoints', f'{one.address},{other.address}', 'endpoint', 'hashkv', '--compare']
+        compare = [
+            '--endpoints',
+            f'{one.address},{other.address}',
+            'endpoint',
+            'hashkv',
+            '--compare',
+        ]
         one.put({'k': 'one'})
-        self.assertIn('were not compared', run('mainstayctl', '--command-timeout=2s', *compare).stderr)
+        self.assertIn(
+            'were not compared', run('mainstayctl', '--command-timeout=2s', *compare).stderr
+        )
         other.put({'k': 'other'})
         done = run('mainstayctl', '--command-timeout=60s', *compare)
         self.assertEqual(done.returncode, 1)

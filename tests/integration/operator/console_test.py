@@ -1,4 +1,5 @@
 """Tests the HTTP server of `mainstayctl console` without a browser. tests/interop/console_test.py tests the page."""
+
 import contextlib
 import http.client
 import json
@@ -8,14 +9,26 @@ import socket
 from tests.harness import ROOT, TIMEOUT_S, FastTestCase, encode, main, run
 from tests.harness.console import Console
 
-READ_ONLY_METHODS = {'ClusterStatus', 'Findings', 'Clients', 'Watchers', 'SlowRequests', 'Usage', 'HotKeys', 'Traffic', 'KeyHistory'}
+READ_ONLY_METHODS = {
+    'ClusterStatus',
+    'Findings',
+    'Clients',
+    'Watchers',
+    'SlowRequests',
+    'Usage',
+    'HotKeys',
+    'Traffic',
+    'KeyHistory',
+}
 
 
 def request(console, method, path, secret=None, body=None, **headers):
     """Sends one request. Returns the response, with its body in the attribute `text`."""
     if secret is not None:
         headers['Authorization'] = f'Bearer {secret}'
-    with contextlib.closing(http.client.HTTPConnection('127.0.0.1', console.port, timeout=TIMEOUT_S)) as connection:
+    with contextlib.closing(
+        http.client.HTTPConnection('127.0.0.1', console.port, timeout=TIMEOUT_S)
+    ) as connection:
         connection.request(method, path, body, headers)
         response = connection.getresponse()
         response.text = response.read().decode(errors='replace')
@@ -44,16 +57,22 @@ class ConsoleTest(FastTestCase):
         self.assertRegex(console.link, r'^http://127\.0\.0\.1:\d+/#token=[0-9a-f]{32}$')
         self.assertNotEqual(Console(self.server).token, console.token)
         for wrong in (None, '', console.token[:-1], console.token + '0', '0' * 32):
-            self.assertEqual((exchange(console, wrong).status, call(console, wrong).status), (401, 401), wrong)
+            self.assertEqual(
+                (exchange(console, wrong).status, call(console, wrong).status), (401, 401), wrong
+            )
         self.assertEqual(call(console, console.token).status, 401)
 
         opened = exchange(console, console.token)
         secret = json.loads(opened.text)['secret']
-        self.assertIsNone(opened.getheader('Set-Cookie'))  # A browser would send a cookie to every port of the host.
+        self.assertIsNone(
+            opened.getheader('Set-Cookie')
+        )  # A browser would send a cookie to every port of the host.
         self.assertIn('A browser has opened the link', console.process.log())
         self.assertEqual(call(console, secret).status, 200)
         for wrong in (None, '', console.token, secret[:-1]):
-            self.assertEqual((exchange(console, wrong).status, call(console, wrong).status), (401, 401), wrong)
+            self.assertEqual(
+                (exchange(console, wrong).status, call(console, wrong).status), (401, 401), wrong
+            )
         self.assertEqual(exchange(console, secret).status, 401)
 
     def test_a_new_link_replaces_the_unused_one_and_the_newest_16_sessions_stay_open(self):
@@ -69,12 +88,30 @@ class ConsoleTest(FastTestCase):
         console = Console(self.server)
         secret = open_session(console)
         console.new_link()
-        hosts = ['evil.example', f'evil.example:{console.port}', '127.0.0.1.evil.example', 'localhost.evil.example:80',
-                 'localhost:80@evil.example', 'evil.localhost', '']
-        origins = ['http://evil.example', 'null', '', 'http://127.0.0.1', f'http://127.0.0.1:{self.server.port}']
-        for headers in [{'Host': host} for host in hosts] + [{'Origin': origin} for origin in origins]:
-            responses = [request(console, 'GET', '/', **headers), exchange(console, console.token, **headers),
-                         call(console, secret, **headers)]
+        hosts = [
+            'evil.example',
+            f'evil.example:{console.port}',
+            '127.0.0.1.evil.example',
+            'localhost.evil.example:80',
+            'localhost:80@evil.example',
+            'evil.localhost',
+            '',
+        ]
+        origins = [
+            'http://evil.example',
+            'null',
+            '',
+            'http://127.0.0.1',
+            f'http://127.0.0.1:{self.server.port}',
+        ]
+        for headers in [{'Host': host} for host in hosts] + [
+            {'Origin': origin} for origin in origins
+        ]:
+            responses = [
+                request(console, 'GET', '/', **headers),
+                exchange(console, console.token, **headers),
+                call(console, secret, **headers),
+            ]
             self.assertEqual([response.status for response in responses], [403] * 3, headers)
         preflight = request(console, 'OPTIONS', '/api/ClusterStatus', Origin='http://evil.example')
         self.assertIsNone(preflight.getheader('Access-Control-Allow-Origin'))
@@ -84,7 +121,9 @@ class ConsoleTest(FastTestCase):
         console = Console(self.server, f'--port={self.server.cluster.reserve_port()}')
         secret = open_session(console)
         for host in ('localhost:9000', '127.0.0.1:9000', '[::1]:9000', '[::1]', 'localhost'):
-            self.assertEqual(call(console, secret, Host=host, Origin=f'http://{host}').status, 200, host)
+            self.assertEqual(
+                call(console, secret, Host=host, Origin=f'http://{host}').status, 200, host
+            )
 
     def test_the_console_listens_only_on_127_0_0_1(self):
         console = Console(self.server)
@@ -96,27 +135,61 @@ class ConsoleTest(FastTestCase):
         secret = open_session(console)
         methods = re.findall(r'rpc (\w+)\(', (ROOT / 'proto/mainstay/admin.proto').read_text())
         self.assertIn('QuotaSet', methods)
-        methods += [*READ_ONLY_METHODS, '', 'Put', 'etcdserverpb.KV/Put', 'ClusterStatus/../QuotaSet', '../v3/kv/put']
-        self.assertEqual({method for method in methods if call(console, secret, method).status != 404}, READ_ONLY_METHODS)
+        methods += [
+            *READ_ONLY_METHODS,
+            '',
+            'Put',
+            'etcdserverpb.KV/Put',
+            'ClusterStatus/../QuotaSet',
+            '../v3/kv/put',
+        ]
+        self.assertEqual(
+            {method for method in methods if call(console, secret, method).status != 404},
+            READ_ONLY_METHODS,
+        )
         self.assertEqual(request(console, 'GET', '/api/ClusterStatus', secret).status, 404)
         self.assertEqual(request(console, 'POST', '/v3/kv/put', secret, '{}').status, 405)
 
     def test_diffs_show_only_what_the_flag_allows_and_never_a_secret(self):
         for kind in ('ConfigMap', 'Secret'):
-            self.server.put({kind: json.dumps({'apiVersion': 'v1', 'kind': kind, 'metadata': {'uid': 'u'}, 'data': {'a': 'hunter'}})})
-        self.server.put({'kubeconfig': json.dumps({'apiVersion': 'v1', 'kind': 'Config', 'token': 'hunter'})})
+            self.server.put(
+                {
+                    kind: json.dumps(
+                        {
+                            'apiVersion': 'v1',
+                            'kind': kind,
+                            'metadata': {'uid': 'u'},
+                            'data': {'a': 'hunter'},
+                        }
+                    )
+                }
+            )
+        self.server.put(
+            {'kubeconfig': json.dumps({'apiVersion': 'v1', 'kind': 'Config', 'token': 'hunter'})}
+        )
         self.server.put({'plain': 'hunter'})
-        for flags, expected in ((['--diffs=none'], []), ([], ['ConfigMap']), (['--diffs=all'], ['ConfigMap', 'plain', 'kubeconfig'])):
+        for flags, expected in (
+            (['--diffs=none'], []),
+            ([], ['ConfigMap']),
+            (['--diffs=all'], ['ConfigMap', 'plain', 'kubeconfig']),
+        ):
             console = Console(self.server, *flags)
             secret = open_session(console)
             self.assertEqual(call(console, None, 'KeyChange').status, 401)
-            texts = {key: call(console, secret, 'KeyChange', json.dumps({'key': encode(key)})).text
-                     for key in ('ConfigMap', 'Secret', 'plain', 'kubeconfig')}
+            texts = {
+                key: call(console, secret, 'KeyChange', json.dumps({'key': encode(key)})).text
+                for key in ('ConfigMap', 'Secret', 'plain', 'kubeconfig')
+            }
             self.assertEqual([key for key, text in texts.items() if 'hunter' in text], expected)
         self.assertIn('a: (hidden)', texts['Secret'])
 
-        self.server.ctl('compact', self.server.call('kv/put', {'key': encode('plain')})['header']['revision'])
-        self.assertIn('is compacted', call(console, secret, 'KeyChange', json.dumps({'key': encode('plain')})).text)
+        self.server.ctl(
+            'compact', self.server.call('kv/put', {'key': encode('plain')})['header']['revision']
+        )
+        self.assertIn(
+            'is compacted',
+            call(console, secret, 'KeyChange', json.dumps({'key': encode('plain')})).text,
+        )
 
     def test_malformed_and_large_requests_are_refused(self):
         console = Console(self.server)
@@ -130,13 +203,18 @@ class ConsoleTest(FastTestCase):
         console = Console(self.server)
         for file in (ROOT / 'src/cmd/ctl/console/page').iterdir():
             self.assertEqual(request(console, 'GET', f'/{file.name}').text, file.read_text())
-        self.assertIn('Released under the MIT License', request(console, 'GET', '/chart.min.js').text)
+        self.assertIn(
+            'Released under the MIT License', request(console, 'GET', '/chart.min.js').text
+        )
         self.assertEqual(request(console, 'GET', '/../../etc/passwd').status, 404)
 
         page = request(console, 'GET', '/')
         self.assertEqual(page.getheader('Content-Type'), 'text/html; charset=utf-8')
         self.assertEqual(page.getheader('X-Content-Type-Options'), 'nosniff')
-        policy = dict(directive.split(' ', 1) for directive in page.getheader('Content-Security-Policy').split('; '))
+        policy = dict(
+            directive.split(' ', 1)
+            for directive in page.getheader('Content-Security-Policy').split('; ')
+        )
         self.assertEqual(policy.pop('require-trusted-types-for'), "'script'")
         self.assertEqual((policy['default-src'], policy['frame-ancestors']), ("'none'", "'none'"))
         self.assertEqual(set(policy.values()), {"'none'", "'self'"})
@@ -144,7 +222,10 @@ class ConsoleTest(FastTestCase):
     def test_member_ids_are_exact_strings_and_are_not_cached(self):
         console = Console(self.server)
         response = call(console, open_session(console))
-        self.assertEqual(json.loads(response.text)['members'][0]['id'], self.server.call('maintenance/status', {})['header']['member_id'])
+        self.assertEqual(
+            json.loads(response.text)['members'][0]['id'],
+            self.server.call('maintenance/status', {})['header']['member_id'],
+        )
         self.assertEqual(response.getheader('Cache-Control'), 'no-store')
 
     def test_the_console_uses_the_credentials_of_the_operator(self):
@@ -152,7 +233,9 @@ class ConsoleTest(FastTestCase):
         self.server.ctl('user', 'add', 'bob:secret')
         self.server.ctl('user', 'grant-role', 'bob', 'root')
         self.server.enable_auth()
-        refused = self.server.spawn_ctl('console', '--user=alice:secret', f'--command-timeout={TIMEOUT_S}s')
+        refused = self.server.spawn_ctl(
+            'console', '--user=alice:secret', f'--command-timeout={TIMEOUT_S}s'
+        )
         self.assertEqual(refused.process.wait(TIMEOUT_S), 1)
         self.assertIn('permission denied', refused.log())
 
@@ -161,11 +244,21 @@ class ConsoleTest(FastTestCase):
         self.assertEqual(call(console, secret).status, 200)
         self.server.ctl('--user=root:secret', 'user', 'revoke-role', 'bob', 'root')
         response = call(console, secret)
-        self.assertEqual((response.status, json.loads(response.text)), (503, {'code': 7, 'message': 'etcdserver: permission denied'}))
+        self.assertEqual(
+            (response.status, json.loads(response.text)),
+            (503, {'code': 7, 'message': 'etcdserver: permission denied'}),
+        )
 
     def test_a_port_that_cannot_be_used_is_reported(self):
         for port, text in ((self.server.port, 'choose another --port'), (65536, 'at most 65535')):
-            done = run('mainstayctl', '--endpoints', self.server.address, f'--command-timeout={TIMEOUT_S}s', 'console', f'--port={port}')
+            done = run(
+                'mainstayctl',
+                '--endpoints',
+                self.server.address,
+                f'--command-timeout={TIMEOUT_S}s',
+                'console',
+                f'--port={port}',
+            )
             self.assertNotEqual(done.returncode, 0)
             self.assertIn(text, done.stderr)
 

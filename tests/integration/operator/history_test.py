@@ -1,8 +1,17 @@
 """Tests `mainstayctl history` and `mainstayctl get --at`."""
+
 import json
 import time
 
-from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, main, self_signed_certificate, wait_until
+from tests.harness import (
+    TIMEOUT_S,
+    FastTestCase,
+    check_output,
+    encode,
+    main,
+    self_signed_certificate,
+    wait_until,
+)
 from tests.harness.backups import moment
 
 
@@ -20,7 +29,9 @@ class HistoryTest(FastTestCase):
         member.ctl('put', '/registry/secrets/shop/db', value)
         get = ('get', '/registry/secrets/shop/db', '--at=-0s', '--print-value-only')
         self.assertEqual(member.ctl(*get), value + '\n')
-        self.assertEqual(member.ctl(*get, '--decode'), 'apiVersion: v1\ndata:\n  a: (hidden)\nkind: Secret\n')
+        self.assertEqual(
+            member.ctl(*get, '--decode'), 'apiVersion: v1\ndata:\n  a: (hidden)\nkind: Secret\n'
+        )
         self.assertIn('a: eA==', member.ctl(*get, '--decode', '--show-secrets'))
         self.assertIn('need --decode', member.ctl_error(*get, '--show-secrets=false'))
 
@@ -30,37 +41,76 @@ class HistoryTest(FastTestCase):
         member.enable_auth()
         member.log_in()
         member.call('auth/role/add', {'name': 'writer'})
-        member.call('auth/role/grant', {'name': 'writer', 'perm': {'permType': 'READWRITE', 'key': encode('k'), 'range_end': encode('l')}})
+        member.call(
+            'auth/role/grant',
+            {
+                'name': 'writer',
+                'perm': {'permType': 'READWRITE', 'key': encode('k'), 'range_end': encode('l')},
+            },
+        )
         member.call('auth/user/grant', {'user': 'alice', 'role': 'writer'})
         alice, root = '--user=alice:secret', '--user=root:secret'
         began = now_ms()
         lease = int(member.call('lease/grant', {'TTL': 600})['ID'])
-        for arguments, stdin in ((['del', 'k'], ''), (['del', '--prefix', 'k'], ''), (['txn'], '\ndel k\n\n\n'),
-                                 (['lease', 'revoke', f'{lease:x}'], '')):
+        for arguments, stdin in (
+            (['del', 'k'], ''),
+            (['del', '--prefix', 'k'], ''),
+            (['txn'], '\ndel k\n\n\n'),
+            (['lease', 'revoke', f'{lease:x}'], ''),
+        ):
             member.put({'k2': 'other'})
             member.call('kv/put', {'key': encode('k'), 'value': encode('12345'), 'lease': lease})
             member.ctl(alice, *arguments, input=stdin)
         # On a slow machine, the lease can expire before the put.
-        wait_until(lambda: member.post('kv/put', {'key': encode('k'), 'lease': member.call('lease/grant', {'TTL': 1})['ID']})[0] == 200)
+        wait_until(
+            lambda: (
+                member.post(
+                    'kv/put',
+                    {'key': encode('k'), 'lease': member.call('lease/grant', {'TTL': 1})['ID']},
+                )[0]
+                == 200
+            )
+        )
         wait_until(lambda: 'k' not in member.contents())
 
         listed = revisions(member, 'k', root)
-        self.assertEqual([(r['cause'], r.get('user'), r['changes']) for r in listed if r.get('deleted')], [
-            ('lease expiry', None, 1), ('lease revoke', 'alice', 1), ('transaction', 'alice', 1), ('range delete', 'alice', 2),
-            ('delete', 'alice', 1)])
-        self.assertEqual([(r['user'], r['value_bytes'], r['lease']) for r in listed[3::2]], [('root', 5, lease)] * 4)
-        self.assertEqual([r.get('client_address', '').split(':')[0] for r in listed], [''] + ['127.0.0.1'] * 9)
-        self.assertTrue(all(began <= r['time_ms'] <= now_ms() and r['member'] == member.name for r in listed), listed)
-        self.assertRegex(member.ctl(root, 'history', 'k', '--deletes', '--limit=1', f'--until={listed[5]["revision"]}'),
-                         r'deleted at revision 7, \w+ ago, by a range delete that changed 2 keys\nUser: +alice\n'
-                         r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--until=6')
+        self.assertEqual(
+            [(r['cause'], r.get('user'), r['changes']) for r in listed if r.get('deleted')],
+            [
+                ('lease expiry', None, 1),
+                ('lease revoke', 'alice', 1),
+                ('transaction', 'alice', 1),
+                ('range delete', 'alice', 2),
+                ('delete', 'alice', 1),
+            ],
+        )
+        self.assertEqual(
+            [(r['user'], r['value_bytes'], r['lease']) for r in listed[3::2]],
+            [('root', 5, lease)] * 4,
+        )
+        self.assertEqual(
+            [r.get('client_address', '').split(':')[0] for r in listed], [''] + ['127.0.0.1'] * 9
+        )
+        self.assertTrue(
+            all(began <= r['time_ms'] <= now_ms() and r['member'] == member.name for r in listed),
+            listed,
+        )
+        self.assertRegex(
+            member.ctl(
+                root, 'history', 'k', '--deletes', '--limit=1', f'--until={listed[5]["revision"]}'
+            ),
+            r'deleted at revision 7, \w+ ago, by a range delete that changed 2 keys\nUser: +alice\n'
+            r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--until=6',
+        )
         self.assertIn('permission denied', member.ctl_error(alice, 'history', 'k'))
         self.assertIn('permission denied', member.ctl_error(alice, 'get', 'k', '--at=-0s'))
 
         # The writer of a key is known for as long as its version exists.
         member.call('kv/compaction', {'revision': listed[0]['revision'], 'physical': True})
         kept = revisions(member, 'k2', root)
-        self.assertEqual([(r['user'], r['read_revision']) for r in kept], [('root', listed[0]['revision'])])
+        self.assertEqual(
+            [(r['user'], r['read_revision']) for r in kept], [('root', listed[0]['revision'])]
+        )
         member.kill()
         member.start()
         self.assertEqual(revisions(member, 'k2', root), kept)
@@ -74,46 +124,99 @@ class HistoryTest(FastTestCase):
         member.ctl('del', 'app/b')
         second = moment()
         member.put({'app/a': '{"replicas":2,"image":"db"}'})
-        self.assertEqual(member.ctl('get', '--prefix', 'app/', '--at', first, '--keys-only').split(), ['app/a', 'app/b'])
-        self.assertEqual(member.ctl('get', '--prefix', 'app/', '--at', second), 'app/a\n{"replicas":2,"image":"web"}\n')
+        self.assertEqual(
+            member.ctl('get', '--prefix', 'app/', '--at', first, '--keys-only').split(),
+            ['app/a', 'app/b'],
+        )
+        self.assertEqual(
+            member.ctl('get', '--prefix', 'app/', '--at', second),
+            'app/a\n{"replicas":2,"image":"web"}\n',
+        )
         self.assertIn('"db"', member.ctl('get', 'app/a', '--at', '-0s', '--consistency=s'))
-        self.assertRegex(member.ctl('history', 'app/a', '--diff'),
-                         r'^--- revision 4 .*\n\+\+\+ revision 6 .*\n@@ .*\n'
-                         r' {\n   "replicas": 2,\n-  "image": "web"\n\+  "image": "db"\n }\n$')
-        self.assertIn('-  "replicas": 1,\n+  "replicas": 2,\n   "image"', member.ctl('history', 'app/a', '--since=3', '--until=5'))
-        self.assertRegex(member.ctl('history', 'app/a', '--since', first), r'^--- revision 2 .*\n\+\+\+ revision 6 ')
-        self.assertIn('--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--rev=2'))
-        self.assertEqual(json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'], '@@ -1,1 +0,0 @@\n-old\n')
-        for at, error in ((start, 'before the first write'), ('-10h', 'before the first write'), ('2199-01-01T00:00:00Z', 'in the future'),
-                          ('10h', 'before the first write'), ('', 'an age such as'), ('soon', 'an age such as')):
+        self.assertRegex(
+            member.ctl('history', 'app/a', '--diff'),
+            r'^--- revision 4 .*\n\+\+\+ revision 6 .*\n@@ .*\n'
+            r' {\n   "replicas": 2,\n-  "image": "web"\n\+  "image": "db"\n }\n$',
+        )
+        self.assertIn(
+            '-  "replicas": 1,\n+  "replicas": 2,\n   "image"',
+            member.ctl('history', 'app/a', '--since=3', '--until=5'),
+        )
+        self.assertRegex(
+            member.ctl('history', 'app/a', '--since', first),
+            r'^--- revision 2 .*\n\+\+\+ revision 6 ',
+        )
+        self.assertIn(
+            '--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--rev=2')
+        )
+        self.assertEqual(
+            json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'],
+            '@@ -1,1 +0,0 @@\n-old\n',
+        )
+        for at, error in (
+            (start, 'before the first write'),
+            ('-10h', 'before the first write'),
+            ('2199-01-01T00:00:00Z', 'in the future'),
+            ('10h', 'before the first write'),
+            ('', 'an age such as'),
+            ('soon', 'an age such as'),
+        ):
             self.assertIn(error, member.ctl_error('get', 'app/a', '--at', at))
         self.assertIn('choose one', member.ctl_error('get', 'app/a', '--at=-1s', '--rev=2'))
 
         member.ctl('compaction', '5')
-        self.assertRegex(member.ctl_error('get', 'app/a', '--at', first), r'has been compacted; the earliest .* \(revision 5\)')
+        self.assertRegex(
+            member.ctl_error('get', 'app/a', '--at', first),
+            r'has been compacted; the earliest .* \(revision 5\)',
+        )
         self.assertIn('"web"', member.ctl('get', 'app/a', '--at', second))
         self.assertIn('+  "image": "db"', member.ctl('history', 'app/a', '--diff'))
-        self.assertIn('revision 2 has been compacted', member.ctl_error('history', 'app/a', '--since=2'))
-        self.assertRegex(member.ctl('history', 'nothing'),
-                         '^The search is incomplete.*\nNote: .* revision 5 has been compacted; backups would')
-        self.assertIn('backups would have had the answer', member.ctl_error('get', 'app/a', '--at', first))
+        self.assertIn(
+            'revision 2 has been compacted', member.ctl_error('history', 'app/a', '--since=2')
+        )
+        self.assertRegex(
+            member.ctl('history', 'nothing'),
+            '^The search is incomplete.*\nNote: .* revision 5 has been compacted; backups would',
+        )
+        self.assertIn(
+            'backups would have had the answer', member.ctl_error('get', 'app/a', '--at', first)
+        )
 
     def test_a_member_without_records_asks_the_others_and_never_guesses(self):
         cluster = self.cluster(3)
         first, second, third = cluster.members
         pem = self_signed_certificate(cluster.work, 'client', '/CN=evil\x1b[2J' + 'x' * 50)
         secure = f'https://127.0.0.1:{cluster.reserve_port()}'
-        first.flags += [f'--listen-client-urls=http://{first.address},{secure}', '--client-cert-auth',
-                        *(f'--{flag}-file={pem}' for flag in ('cert', 'key', 'trusted-ca'))]
+        first.flags += [
+            f'--listen-client-urls=http://{first.address},{secure}',
+            '--client-cert-auth',
+            *(f'--{flag}-file={pem}' for flag in ('cert', 'key', 'trusted-ca')),
+        ]
         cluster.start()
         first.put({'ready': ''})
-        check_output('mainstayctl', '--endpoints', secure, '--cacert', pem, '--cert', pem, '--key', pem, f'--command-timeout={TIMEOUT_S}s',
-                     f'--dial-timeout={TIMEOUT_S}s', 'put', 'k', 'one')
+        check_output(
+            'mainstayctl',
+            '--endpoints',
+            secure,
+            '--cacert',
+            pem,
+            '--cert',
+            pem,
+            '--key',
+            pem,
+            f'--command-timeout={TIMEOUT_S}s',
+            f'--dial-timeout={TIMEOUT_S}s',
+            'put',
+            'k',
+            'one',
+        )
         between = moment()
         second.put({'k': 'two'})
         expected = revisions(second, 'k')
-        self.assertEqual([(r['member'], r.get('user'), r.get('user_from_certificate')) for r in expected[-2:]],
-                         [('m2', None, None), ('m1', r'evil\x1b[2J' + 'x' * 50, True)])
+        self.assertEqual(
+            [(r['member'], r.get('user'), r.get('user_from_certificate')) for r in expected[-2:]],
+            [('m2', None, None), ('m1', r'evil\x1b[2J' + 'x' * 50, True)],
+        )
         shown = second.ctl('history', 'k')
         self.assertLessEqual(max(map(len, shown.splitlines())), 100, shown)
 
@@ -128,9 +231,14 @@ class HistoryTest(FastTestCase):
 
         first.kill()
         second.kill()
-        self.assertRegex(third.ctl('history', 'k', '--consistency=s'),
-                         r'unknown +put +3 B +unknown +unknown\n\nUnknown: No member has a record.*\nNot included: m1 ')
-        self.assertRegex(third.ctl_error('get', 'k', '--at', between, '--consistency=s'), 'have no recorded time.*The member m2 ')
+        self.assertRegex(
+            third.ctl('history', 'k', '--consistency=s'),
+            r'unknown +put +3 B +unknown +unknown\n\nUnknown: No member has a record.*\nNot included: m1 ',
+        )
+        self.assertRegex(
+            third.ctl_error('get', 'k', '--at', between, '--consistency=s'),
+            'have no recorded time.*The member m2 ',
+        )
 
 
 if __name__ == '__main__':

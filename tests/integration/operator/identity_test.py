@@ -1,4 +1,5 @@
 """Tests that mainstayctl checks which member, and which lineage, responds at each address."""
+
 import re
 
 from tests.harness import FastTestCase, check_output, main, run, wait_until
@@ -6,8 +7,14 @@ from tests.harness import FastTestCase, check_output, main, run, wait_until
 
 def ctl(members, command):
     """Returns the exit code and all output of the command."""
-    done = run('mainstayctl', '--endpoints', ','.join(member.address for member in members), '--command-timeout=60s',
-               '--dial-timeout=60s', *command.split())
+    done = run(
+        'mainstayctl',
+        '--endpoints',
+        ','.join(member.address for member in members),
+        '--command-timeout=60s',
+        '--dial-timeout=60s',
+        *command.split(),
+    )
     return done.returncode, done.stdout + done.stderr
 
 
@@ -26,20 +33,38 @@ class IdentityTest(FastTestCase):
         for member in cluster.members:
             member.stop()
         for member in cluster.members:  # With new peer ports, the two sides never meet.
-            member.start('--force-new-cluster', f'--listen-peer-urls=http://127.0.0.1:{cluster.reserve_port()}')
+            member.start(
+                '--force-new-cluster',
+                f'--listen-peer-urls=http://127.0.0.1:{cluster.reserve_port()}',
+            )
         lineages = first.lineage_id(), lone.lineage_id()
-        for command in ('status', 'status --can-stop m1', 'doctor', 'endpoint health', 'endpoint health --cluster', 'endpoint status',
-                        'endpoint hashkv --compare', 'move-leader m1', 'recover-quorum'):
+        for command in (
+            'status',
+            'status --can-stop m1',
+            'doctor',
+            'endpoint health',
+            'endpoint health --cluster',
+            'endpoint status',
+            'endpoint hashkv --compare',
+            'move-leader m1',
+            'recover-quorum',
+        ):
             self.assert_fails([first, lone], command, *lineages)
 
     def test_the_cluster_flag_notices_another_cluster_at_a_client_url(self):
         first, _, gone = self.cluster(3).start()
         gone.contents()
         gone.stop()
-        stranger, = self.cluster(1).members
+        (stranger,) = self.cluster(1).members
         stranger.port = gone.port
         stranger.start()
-        self.assert_fails([first], 'endpoint health --cluster', 'different clusters', first.lineage_id(), stranger.lineage_id())
+        self.assert_fails(
+            [first],
+            'endpoint health --cluster',
+            'different clusters',
+            first.lineage_id(),
+            stranger.lineage_id(),
+        )
 
     def test_status_says_that_a_member_belongs_to_another_lineage(self):
         source = self.member()
@@ -49,18 +74,37 @@ class IdentityTest(FastTestCase):
             source.put({'k': 'v'})
             source.ctl('snapshot', 'save', cluster.work / 'saved.db')
             for member in group:
-                check_output('mainstayutl', 'snapshot', 'restore', cluster.work / 'saved.db', *member.identity_flags())
+                check_output(
+                    'mainstayutl',
+                    'snapshot',
+                    'restore',
+                    cluster.work / 'saved.db',
+                    *member.identity_flags(),
+                )
                 member.launch()
         first.wait_ready()
-        wait_until(lambda: 'm3 belongs to another lineage' in ctl([first], 'status')[1], lambda: ctl([first], 'status'), interval=0.2)
-        wait_until(lambda: re.search(r'(?i)fail\w* +members +m3 belongs', ctl([first], 'doctor')[1]), lambda: ctl([first], 'doctor'))
+        wait_until(
+            lambda: 'm3 belongs to another lineage' in ctl([first], 'status')[1],
+            lambda: ctl([first], 'status'),
+            interval=0.2,
+        )
+        wait_until(
+            lambda: re.search(r'(?i)fail\w* +members +m3 belongs', ctl([first], 'doctor')[1]),
+            lambda: ctl([first], 'doctor'),
+        )
 
     def test_a_shared_client_url_does_not_pass_for_all_members(self):
         cluster = self.cluster(2)
         first, second = cluster.members
         second.flags += ['--advertise-client-urls', f'http://{first.address}']
         cluster.start()
-        for command in 'endpoint hashkv --compare', 'endpoint hashkv', 'endpoint health', 'endpoint status', 'defrag':
+        for command in (
+            'endpoint hashkv --compare',
+            'endpoint hashkv',
+            'endpoint health',
+            'endpoint status',
+            'defrag',
+        ):
             self.assert_fails([first], command + ' --cluster', 'm2 (', 'was not reached')
         self.assert_fails([first, first], 'endpoint hashkv --compare', 'are the same member')
         self.assertEqual(ctl([first, second], 'endpoint hashkv --compare')[0], 0)

@@ -3,6 +3,7 @@
 Tests `mainstay --join`, `mainstayutl cert` and member names in mainstayctl. With MAINSTAY_ETCD, the first member of each
 cluster runs etcd. tools/dev interop sets that variable.
 """
+
 import os
 import shutil
 import subprocess
@@ -38,14 +39,26 @@ class JoinTest(FastTestCase):
         first.flags += ['--initial-cluster', f'm1={first.peer_url}']
         own = cluster.work / 'certs/m1'
         for prefix, stem in (('--', 'server'), ('--peer-', 'peer')):
-            first.flags += [f'{prefix}cert-file={own / stem}.crt', f'{prefix}key-file={own / stem}.key',
-                            f'{prefix}trusted-ca-file={own}/ca.crt', f'{prefix}client-cert-auth']
+            first.flags += [
+                f'{prefix}cert-file={own / stem}.crt',
+                f'{prefix}key-file={own / stem}.key',
+                f'{prefix}trusted-ca-file={own}/ca.crt',
+                f'{prefix}client-cert-auth',
+            ]
         first.start(*flags)
         return cluster.members
 
     def ctl(self, member, *arguments):
-        return run('mainstayctl', '--endpoints', f'https://{member.address}', '--certs-dir', self.admin,
-                   '--command-timeout=60s', '--dial-timeout=60s', *arguments)
+        return run(
+            'mainstayctl',
+            '--endpoints',
+            f'https://{member.address}',
+            '--certs-dir',
+            self.admin,
+            '--command-timeout=60s',
+            '--dial-timeout=60s',
+            *arguments,
+        )
 
     def voters(self, member):
         """Returns the IDs of all members by name, and checks that none of them is a learner."""
@@ -102,7 +115,10 @@ class JoinTest(FastTestCase):
         m2.start('--join=', '--join-credentials-file=', '--initial-cluster-state=existing')
         m2.kill()
         m2.start()
-        self.assertIn('authentication failed', m2.wait_for_entry('cannot promote this member yet; retrying')['error'])
+        self.assertIn(
+            'authentication failed',
+            m2.wait_for_entry('cannot promote this member yet; retrying')['error'],
+        )
         m2.kill()
         credentials.write_text('root:secret\n')
         m2.start()
@@ -146,19 +162,30 @@ class JoinTest(FastTestCase):
         self.assertIn("needs a URL from the cluster's --listen-client-urls", error)
 
     def test_discovery_logs_in_over_a_unix_socket_without_a_json_gateway(self):
-        registry, = self.cluster(1).members
+        (registry,) = self.cluster(1).members
         registry.binary = os.environ.get('MAINSTAY_ETCD', registry.binary)
         socket_url = f'unix://{registry.cluster.work}/registry:0'
-        registry.start('--enable-grpc-gateway=false',
-                       f'--listen-client-urls=http://{registry.address},{socket_url}')
-        for command in ('put /_etcd/registry/token/_config/size 1', 'user add root:secret',
-                        'user grant-role root root', 'auth enable'):
+        registry.start(
+            '--enable-grpc-gateway=false',
+            f'--listen-client-urls=http://{registry.address},{socket_url}',
+        )
+        for command in (
+            'put /_etcd/registry/token/_config/size 1',
+            'user add root:secret',
+            'user grant-role root root',
+            'auth enable',
+        ):
             wait_until(lambda: registry.try_ctl(*command.split()).returncode == 0, registry.log)
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         flags = member.identity_flags()
-        member.identity_flags = lambda: flags[:flags.index('--initial-cluster')]
-        member.start('--discovery-token=token', '--discovery-endpoints', socket_url,
-                     '--discovery-user=root', '--discovery-password=secret')
+        member.identity_flags = lambda: flags[: flags.index('--initial-cluster')]
+        member.start(
+            '--discovery-token=token',
+            '--discovery-endpoints',
+            socket_url,
+            '--discovery-user=root',
+            '--discovery-password=secret',
+        )
         registered = registry.ctl('--user=root:secret', 'get', '--prefix', '/_etcd/registry/token')
         self.assertIn(f'm1={member.peer_url}', registered)
 
@@ -168,50 +195,82 @@ class JoinTest(FastTestCase):
         cert(work, 'member', 'far', '10.9.9.9')
         cert(work, 'member', 'foreign', '127.0.0.1', '--ca-dir=other')
         self.assertIn('is a peer port', m2.startup_error('--join', m1.peer_url))
-        self.assertIn('is valid for 10.9.9.9, but', m2.startup_error('--certs-dir', work / 'certs/far'))
+        self.assertIn(
+            'is valid for 10.9.9.9, but', m2.startup_error('--certs-dir', work / 'certs/far')
+        )
         m2.launch('--certs-dir', work / 'certs/foreign')
         m2.expect_log("does not trust the cluster's CA")
-        for scheme, advice in ('https', 'this member has no certificate'), ('http', 'write https:// in --join'):
-            plain, = self.cluster(1).members
+        for scheme, advice in (
+            ('https', 'this member has no certificate'),
+            ('http', 'write https:// in --join'),
+        ):
+            (plain,) = self.cluster(1).members
             plain.flags += ['--join', f'{scheme}://{m1.address}']
             plain.launch()
             plain.expect_log(advice)
         self.assertEqual(list(self.voters(m1)), ['m1'])
 
     def test_member_commands_accept_names_that_look_like_ids(self):
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         member.name = 'db1'
         member.start()
         own = f'{int(member.call("maintenance/status", {})["leader"]):x}'
-        self.assertRegex(member.ctl('member', 'update', 'db1', '--peer-urls', member.peer_url), f'^Member +{own} updated')
-        self.assertEqual(member.ctl('move-leader', 'db1'), f'Leadership transferred from {own} to {own}\n')
-        for name, code, error in (('db1', 1, 'can only promote a learner'), ('db2', 1, 'member not found\nHint: no member has this name'),
-                                  ('m2', 128, 'no member is named "m2"; the members are "db1"')):
-            done = run('mainstayctl', '--endpoints', member.address, '--command-timeout=60s', 'member', 'promote', name)
+        self.assertRegex(
+            member.ctl('member', 'update', 'db1', '--peer-urls', member.peer_url),
+            f'^Member +{own} updated',
+        )
+        self.assertEqual(
+            member.ctl('move-leader', 'db1'), f'Leadership transferred from {own} to {own}\n'
+        )
+        for name, code, error in (
+            ('db1', 1, 'can only promote a learner'),
+            ('db2', 1, 'member not found\nHint: no member has this name'),
+            ('m2', 128, 'no member is named "m2"; the members are "db1"'),
+        ):
+            done = run(
+                'mainstayctl',
+                '--endpoints',
+                member.address,
+                '--command-timeout=60s',
+                'member',
+                'promote',
+                name,
+            )
             self.assertEqual(done.returncode, code)
             self.assertIn(error, done.stderr)
 
     def test_certificates_are_private_renewable_and_never_overwritten_silently(self):
-        member, = self.secure_cluster(1)
+        (member,) = self.secure_cluster(1)
         work = member.cluster.work
 
         def files():
-            return {str(path.relative_to(work)): path.read_bytes() for path in work.glob('c*/**/*.*')}
+            return {
+                str(path.relative_to(work)): path.read_bytes() for path in work.glob('c*/**/*.*')
+            }
 
         before = files()
-        self.assertEqual({(work / name).stat().st_mode & 0o777 for name in before if name.endswith('.key')}, {0o600})
+        self.assertEqual(
+            {(work / name).stat().st_mode & 0o777 for name in before if name.endswith('.key')},
+            {0o600},
+        )
         cert(work, 'ca', '--ca-dir=other')
-        for arguments, error in ((['member', 'm1', '127.0.0.1'], 'already has'), (['ca'], 'already holds a CA'),
-                                 (['renew', 'certs/m1', '--ca-dir=other'], 'belongs to another CA'),
-                                 (['client', 'mainstay-peer'], 'peer port'), (['member', 'm2', 'a,IP:10.0.0.1'], 'no IP address')):
+        for arguments, error in (
+            (['member', 'm1', '127.0.0.1'], 'already has'),
+            (['ca'], 'already holds a CA'),
+            (['renew', 'certs/m1', '--ca-dir=other'], 'belongs to another CA'),
+            (['client', 'mainstay-peer'], 'peer port'),
+            (['member', 'm2', 'a,IP:10.0.0.1'], 'no IP address'),
+        ):
             done = run('mainstayutl', 'cert', *arguments, cwd=work)
             self.assertEqual(done.returncode, 1)
             self.assertIn(error, done.stderr)
         self.assertEqual(files(), before)
 
         cert(work, 'renew', 'certs/m1', 'certs/admin', '--days=2')
-        self.assertCountEqual([name for name, content in files().items() if content != before[name]],
-                              ['certs/m1/server.crt', 'certs/m1/peer.crt', 'certs/admin/client.crt'])
+        self.assertCountEqual(
+            [name for name, content in files().items() if content != before[name]],
+            ['certs/m1/server.crt', 'certs/m1/peer.crt', 'certs/admin/client.crt'],
+        )
         member.kill()
         member.start()
         self.assertEqual(self.ctl(member, 'put', 'a', 'b').stdout, 'OK\n')
@@ -232,10 +291,17 @@ class JoinTest(FastTestCase):
         self.assertIn('is a CA certificate', renewal_error('forged'))
 
         (work / 'index').touch()
-        (work / 'config').write_text('[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca/ca.crt\nprivate_key=ca/ca.key\n'
-                                     'default_md=sha256\ndefault_crl_days=1\n')
+        (work / 'config').write_text(
+            '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca/ca.crt\nprivate_key=ca/ca.key\n'
+            'default_md=sha256\ndefault_crl_days=1\n'
+        )
         for step in ['-revoke', 'certs/app/client.crt'], ['-gencrl', '-out', 'ca/crl.pem']:
-            subprocess.run(['openssl', 'ca', '-config', 'config', *step], cwd=work, check=True, capture_output=True)
+            subprocess.run(
+                ['openssl', 'ca', '-config', 'config', *step],
+                cwd=work,
+                check=True,
+                capture_output=True,
+            )
         self.assertIn('is revoked', renewal_error('certs/app'))
 
 

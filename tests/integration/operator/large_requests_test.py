@@ -3,6 +3,7 @@
 Tests that a small request cannot make a member hold much data or work for long, and that a long WAL is replayed in
 pieces. --no-rss skips the checks of resident memory, which sanitizers inflate.
 """
+
 import argparse
 import contextlib
 import json
@@ -49,8 +50,14 @@ def compressed(data):
     """Returns a zstd frame for `data`, which is tiny if the data ends with VALUE."""
     head = data.removesuffix(VALUE)
     repeats = ((MIB // 8) << 3 | 2).to_bytes(3, 'little') + VALUE[:1]
-    return (b'\x28\xb5\x2f\xfd\xa0' + len(data).to_bytes(4, 'little') + (len(head) << 3).to_bytes(3, 'little') + head +
-            repeats * (8 if head != data else 0) + b'\1\0\0')
+    return (
+        b'\x28\xb5\x2f\xfd\xa0'
+        + len(data).to_bytes(4, 'little')
+        + (len(head) << 3).to_bytes(3, 'little')
+        + head
+        + repeats * (8 if head != data else 0)
+        + b'\1\0\0'
+    )
 
 
 def append_to_wal(member, requests, uncommitted=0):
@@ -61,26 +68,41 @@ def append_to_wal(member, requests, uncommitted=0):
     with member.wal_segments()[-1].open('r+b') as wal:
         while size := int.from_bytes(wal.read(8)[:7], 'little'):
             record = wal.read(size + -size % 8)[:size]
-            crc, = select(record, 2)
+            (crc,) = select(record, 2)
             if select(record, 1)[0] in (2, 100):
-                index, = select(record, 3, 3)
+                (index,) = select(record, 3, 3)
         wal.seek(-8, os.SEEK_CUR)
-        records = [(100, {2: term, 3: i, 4: compressed(message({100: {1: i}} | request))}) for i, request in enumerate(requests, index + 1)]
+        records = [
+            (100, {2: term, 3: i, 4: compressed(message({100: {1: i}} | request))})
+            for i, request in enumerate(requests, index + 1)
+        ]
         for kind, fields in [*records, (3, {1: term, 3: index + len(records) - uncommitted})]:
             crc = crc32c_update(crc ^ 0xFFFFFFFF, message(fields)) ^ 0xFFFFFFFF
             record = message({1: kind, 2: crc, 3: fields})
             padding = -len(record) % 8
-            wal.write(len(record).to_bytes(7, 'little') + bytes([padding and 128 | padding]) + record + bytes(padding))
+            wal.write(
+                len(record).to_bytes(7, 'little')
+                + bytes([padding and 128 | padding])
+                + record
+                + bytes(padding)
+            )
 
 
 def responses(member, method, request):
     """Makes a gRPC call, and yields its encoded responses."""
-    windows = b''.join(http2.frame(http2.WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4, 'big')) for stream in (0, 1))
-    _, frames = member.send_raw(http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.' + method, message(request)) + windows)
+    windows = b''.join(
+        http2.frame(http2.WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4, 'big'))
+        for stream in (0, 1)
+    )
+    _, frames = member.send_raw(
+        http2.HANDSHAKE + http2.grpc_call(1, '/etcdserverpb.' + method, message(request)) + windows
+    )
     body = bytearray()
     while True:
         kind, flags, stream, payload = http2.read_frame(frames)
-        assert kind != http2.RST_STREAM and not (stream and flags & http2.END_STREAM), 'the call has ended'
+        assert kind != http2.RST_STREAM and not (stream and flags & http2.END_STREAM), (
+            'the call has ended'
+        )
         body += payload if kind == http2.DATA else b''
         while len(body) >= (end := 5 + int.from_bytes(body[1:5], 'big')):
             yield memoryview(body)[5:end]
@@ -92,13 +114,22 @@ def websocket_message(frames):
     while True:
         flags, size = frames.read(2)
         assert flags & 15 == (0 if text else 1), flags
-        text += frames.read(size if size < 126 else int.from_bytes(frames.read(2 if size == 126 else 8), 'big'))
+        text += frames.read(
+            size if size < 126 else int.from_bytes(frames.read(2 if size == 126 else 8), 'big')
+        )
         if flags & 128:
             return text
 
 
 def peak_mib(member):
-    return int(re.search(r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{member.process.pid}/status').read_text())[1]) >> 10
+    return (
+        int(
+            re.search(
+                r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{member.process.pid}/status').read_text()
+            )[1]
+        )
+        >> 10
+    )
 
 
 class LargeRequestsTest(FastTestCase):
@@ -139,7 +170,7 @@ class LargeRequestsTest(FastTestCase):
     def test_a_nested_transaction_streams_its_previous_values(self):
         member = self.member_with_values(240)
         ops = [{2: {1: key, 4: 1}} for key in keys(120)] + [{3: {1: b'k0120', 2: b'l', 3: 1}}]
-        nested, = select(next(responses(member, 'KV/Txn', {2: {4: {2: ops}}})), 3, 4)
+        (nested,) = select(next(responses(member, 'KV/Txn', {2: {4: {2: ops}}})), 3, 4)
         self.assert_values(select(nested, 3, 2, 2) + select(nested, 3, 3, 3), 240)
         self.assert_peak(peak_mib(member), 110)
 
@@ -168,8 +199,10 @@ class LargeRequestsTest(FastTestCase):
         member = self.member_with_values(12)
         deleted_at = member.call('kv/deleterange', PREFIX)['header']['revision']
         request = {'create_request': {**PREFIX, 'prev_kv': True, 'start_revision': deleted_at}}
-        connection, frames = member.send_raw(b'GET /v3/watch HTTP/1.1\r\nHost: m\r\nConnection: upgrade\r\nUpgrade: websocket\r\n'
-                                             b'Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n')
+        connection, frames = member.send_raw(
+            b'GET /v3/watch HTTP/1.1\r\nHost: m\r\nConnection: upgrade\r\nUpgrade: websocket\r\n'
+            b'Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n'
+        )
         while frames.readline().strip():
             pass
         text = json.dumps(request).encode()
@@ -177,8 +210,10 @@ class LargeRequestsTest(FastTestCase):
         with contextlib.closing(member.begin_call('watch', request).getresponse()) as lines:
             for read in lines.readline, lambda: websocket_message(frames):
                 self.assertTrue(json.loads(read())['result']['created'])
-                self.assertEqual([event['prev_kv']['key'] for event in json.loads(read())['result']['events']],
-                                 [encode(key.decode()) for key in keys(12)])
+                self.assertEqual(
+                    [event['prev_kv']['key'] for event in json.loads(read())['result']['events']],
+                    [encode(key.decode()) for key in keys(12)],
+                )
 
     def test_a_committed_transaction_rewrites_many_values_in_pieces(self):
         member = self.member_with_values(300)
@@ -201,42 +236,63 @@ class LargeRequestsTest(FastTestCase):
     def test_offline_tools_read_a_long_wal_in_pieces(self):
         def utl(*arguments):
             # A process inherits the peak memory of its parent, so measure from a small parent.
-            measure = ('import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr); '
-                       'print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss >> 10)')
-            done = subprocess.run([sys.executable, '-c', measure, binary('mainstayutl'), *arguments], capture_output=True, text=True)
+            measure = (
+                'import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr); '
+                'print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss >> 10)'
+            )
+            done = subprocess.run(
+                [sys.executable, '-c', measure, binary('mainstayutl'), *arguments],
+                capture_output=True,
+                text=True,
+            )
             self.assertEqual(done.returncode, 0, done.stderr)
             with self.subTest(arguments[0]):
                 self.assert_peak(int(done.stdout), 120)
 
         member = self.member_with_long_wal(160)
-        source, exported, restored = member.dir, member.cluster.work / 'exported', member.cluster.work / 'restored'
+        source, exported, restored = (
+            member.dir,
+            member.cluster.work / 'exported',
+            member.cluster.work / 'restored',
+        )
         utl('export', '--data-dir', source, '--output-dir', exported, '--storage-version', '3.7')
         member.dir = restored
         utl('snapshot', 'restore', source, *member.identity_flags())
-        segment, = member.wal_segments()
+        (segment,) = member.wal_segments()
         segment.write_bytes(segment.read_bytes().replace(b'k0159', b'K0159'))
         utl('log', 'repair', '--data-dir', source)
         for member.dir, puts in (exported, 160), (restored, 160), (source, 159):
             member.start()
-            self.assertEqual(member.call('kv/range', {**PREFIX, 'count_only': True})['count'], str(puts))
+            self.assertEqual(
+                member.call('kv/range', {**PREFIX, 'count_only': True})['count'], str(puts)
+            )
             member.kill()
 
     def test_an_expensive_transaction_is_refused_after_the_permission_check(self):
         member = self.member_with_values(8)
         compare = {**PREFIX, 'target': 'VALUE', 'result': 'NOT_EQUAL', 'value': encode('other')}
         put = {'request_put': {'key': encode('written')}}
-        self.assertTrue(member.call('kv/txn', {'compare': [compare] * 20, 'success': [put]})['succeeded'])
+        self.assertTrue(
+            member.call('kv/txn', {'compare': [compare] * 20, 'success': [put]})['succeeded']
+        )
         expensive = {'success': [put] + [{'request_txn': {'compare': [compare] * 20}}] * 2}
         self.assert_refused(member, expensive, 'too expensive')
         member.call('auth/user/add', {'name': 'guest', 'password': 'guest'})
         member.enable_auth()
-        member.headers = {'Authorization': member.call('auth/authenticate', {'name': 'guest', 'password': 'guest'})['token']}
+        member.headers = {
+            'Authorization': member.call(
+                'auth/authenticate', {'name': 'guest', 'password': 'guest'}
+            )['token']
+        }
         self.assertIn('permission denied', member.post('kv/txn', expensive)[1])
 
     def test_nesting_multiplies_cheap_operations_but_not_scans(self):
         member = self.member()
-        for inner in ({'compare': [PREFIX] * 64}, {'compare': [{'key': encode('later'), 'target': 'VALUE'}] * 64},
-                      {'failure': [{'request_range': {**PREFIX, 'sort_target': 'VALUE'}}] * 64}):
+        for inner in (
+            {'compare': [PREFIX] * 64},
+            {'compare': [{'key': encode('later'), 'target': 'VALUE'}] * 64},
+            {'failure': [{'request_range': {**PREFIX, 'sort_target': 'VALUE'}}] * 64},
+        ):
             self.assert_refused(member, {'success': [{'request_txn': inner}] * 5}, 'too expensive')
         puts = [[{'request_put': {'key': encode(f'{i}/{j}')}} for j in range(64)] for i in range(5)]
         member.call('kv/txn', {'success': [{'request_txn': {'success': ops}} for ops in puts]})
@@ -246,7 +302,13 @@ class LargeRequestsTest(FastTestCase):
         member = self.member_with_values(20)
         for ranges in 20, 120:  # Too large for the gateway, and too large for gRPC.
             before = revision(member)
-            _, body = member.post('kv/txn', {'success': [{'request_put': {'key': encode('a')}}] + [{'request_range': PREFIX}] * ranges})
+            _, body = member.post(
+                'kv/txn',
+                {
+                    'success': [{'request_put': {'key': encode('a')}}]
+                    + [{'request_range': PREFIX}] * ranges
+                },
+            )
             self.assertEqual(revision(member), before + 1)
             self.assertEqual(json.loads(body)['message'], 'etcdserver: request timed out')
 

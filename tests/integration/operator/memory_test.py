@@ -4,6 +4,7 @@ Tests that clients that stop reading cannot push a member's memory beyond its do
 number of small puts that run while a reader is stalled. --no-rss skips the checks of resident memory, which
 sanitizers inflate.
 """
+
 import argparse
 import pathlib
 import re
@@ -37,7 +38,9 @@ class StalledCall:
     """A gRPC call whose client accepts only the first 65,535 bytes of the response."""
 
     def __init__(self, member, method, request):
-        self.socket, self.input = member.send_raw(http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request))
+        self.socket, self.input = member.send_raw(
+            http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request)
+        )
         self.body = bytearray()
         while len(self.body) < 65535:
             assert self.receive() is None, 'the call has ended'
@@ -47,12 +50,20 @@ class StalledCall:
         kind, flags, _, payload = http2.read_frame(self.input)
         if kind == http2.DATA:
             self.body += payload
-        return 'reset' if kind == http2.RST_STREAM else 'trailers' if kind == http2.HEADERS and flags & http2.END_STREAM else None
+        return (
+            'reset'
+            if kind == http2.RST_STREAM
+            else 'trailers'
+            if kind == http2.HEADERS and flags & http2.END_STREAM
+            else None
+        )
 
     def read_rest(self):
         """Reads the rest of the response. Returns 'reset' or 'trailers', depending on how the call ends."""
         for stream in 0, 1:
-            self.socket.sendall(http2.frame(http2.WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4, 'big')))
+            self.socket.sendall(
+                http2.frame(http2.WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4, 'big'))
+            )
         while not (end := self.receive()):
             pass
         return end
@@ -64,12 +75,27 @@ def revision(member):
 
 def load(member, work, prefix, keys, value_bytes):
     """Returns the command line of the load generator."""
-    return ['load', f'--port={member.port}', f'--work={work}', f'--prefix={prefix}', f'--keys={keys}',
-            f'--value-bytes={value_bytes}', '--connections=1', '--streams=1']
+    return [
+        'load',
+        f'--port={member.port}',
+        f'--work={work}',
+        f'--prefix={prefix}',
+        f'--keys={keys}',
+        f'--value-bytes={value_bytes}',
+        '--connections=1',
+        '--streams=1',
+    ]
 
 
 def peak_resident_bytes(member):
-    return int(re.search(r'VmHWM:\s*(\d+) kB', pathlib.Path(f'/proc/{member.process.pid}/status').read_text())[1]) << 10
+    return (
+        int(
+            re.search(
+                r'VmHWM:\s*(\d+) kB', pathlib.Path(f'/proc/{member.process.pid}/status').read_text()
+            )[1]
+        )
+        << 10
+    )
 
 
 class MemoryTest(FastTestCase):
@@ -90,7 +116,9 @@ class MemoryTest(FastTestCase):
         of its own and copies all index nodes from the root to its key.
         """
         end = revision(member) + puts
-        writer = member.cluster.spawn(*load(member, 'put', prefix, keys, 16), '--order=sequential', '--seconds=100000')
+        writer = member.cluster.spawn(
+            *load(member, 'put', prefix, keys, 16), '--order=sequential', '--seconds=100000'
+        )
         while (seen := revision(member)) < end:
             wait_until(lambda: revision(member) >= min(end, seen + 1000), member.log)
         writer.kill()
@@ -108,7 +136,9 @@ class MemoryTest(FastTestCase):
         # bytes for each key, plus 4 MiB for slow readers.
         for_keys = OPTIONS.puts * (len('small/000000000000') + 55)
         budget, peak = 150e6 + for_keys + 4 * MIB, peak_resident_bytes(member)
-        print(f'\n{OPTIONS.puts} puts: {before / 1e6:.0f} MB before, {peak / 1e6:.0f} MB at the peak, budget {budget / 1e6:.0f} MB')
+        print(
+            f'\n{OPTIONS.puts} puts: {before / 1e6:.0f} MB before, {peak / 1e6:.0f} MB at the peak, budget {budget / 1e6:.0f} MB'
+        )
         if not OPTIONS.no_rss:
             self.assertLessEqual(peak, budget)
             # Also limit the growth during the puts. A short run leaves the caches mostly empty, so
@@ -126,11 +156,15 @@ class MemoryTest(FastTestCase):
         self.put_one_at_a_time(member, 'k' * 50000, 1, 200)
         member.call('kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')})
         self.assertEqual(member.metric('mainstay_readers_waiting'), len(calls))
-        wait_until(lambda: member.metric('mainstay_readers_retained_bytes') <= 4 * MIB, member.metrics)
+        wait_until(
+            lambda: member.metric('mainstay_readers_retained_bytes') <= 4 * MIB, member.metrics
+        )
         for call in calls:
             self.assert_complete(call)
 
-    def test_stalled_readers_are_canceled_before_they_delay_compaction_enough_to_exhaust_the_quota(self):
+    def test_stalled_readers_are_canceled_before_they_delay_compaction_enough_to_exhaust_the_quota(
+        self,
+    ):
         member = self.member_with_large_keys(f'--quota-backend-bytes={24 * MIB}')
         calls = [StalledCall(member, *read) for read in LARGE_READS.values()]
         for _ in range(12):
@@ -139,10 +173,21 @@ class MemoryTest(FastTestCase):
             # Wait until the compactions have shrunk the store. A compaction cannot delete revisions
             # that a stalled reader still needs. The server cancels such readers once the store has
             # grown by an eighth of the quota.
-            wait_until(lambda: int(member.call('maintenance/status', {})['dbSizeInUse']) < 12 * MIB, member.log)
-        self.assertEqual(member.wait_for_entry('canceled reads that delayed a compaction for too long')['reads'], len(calls))
-        self.assertEqual([call.read_rest() for call in calls], ['reset', 'reset', 'trailers', 'reset', 'reset'])
-        self.assertIn('delayed a compaction', member.wait_for_entry('ended a call because its client reads too slowly')['reason'])
+            wait_until(
+                lambda: int(member.call('maintenance/status', {})['dbSizeInUse']) < 12 * MIB,
+                member.log,
+            )
+        self.assertEqual(
+            member.wait_for_entry('canceled reads that delayed a compaction for too long')['reads'],
+            len(calls),
+        )
+        self.assertEqual(
+            [call.read_rest() for call in calls], ['reset', 'reset', 'trailers', 'reset', 'reset']
+        )
+        self.assertIn(
+            'delayed a compaction',
+            member.wait_for_entry('ended a call because its client reads too slowly')['reason'],
+        )
         # The metric counts the stalled calls that the server aborted, which is all of them except
         # RangeStream. That call needs no abort, because it fails by itself with the "compacted"
         # error, as in etcd.
@@ -152,27 +197,40 @@ class MemoryTest(FastTestCase):
         member = self.member_with_large_keys()
         member.put({'old': 'v' * (3 * MIB // 2 - 1000)})
         delete_with_prev_kv = field(1, b'old') + bytes([3 << 3, 1])
-        StalledCall(member, 'Txn', field(2, field(1, LARGE_KEYS)) + field(2, field(3, delete_with_prev_kv)))
-        wait_until(lambda: member.metric('mainstay_network_memory_bytes') > 3 * MIB // 2, lambda: 'they are not counted')
+        StalledCall(
+            member, 'Txn', field(2, field(1, LARGE_KEYS)) + field(2, field(3, delete_with_prev_kv))
+        )
+        wait_until(
+            lambda: member.metric('mainstay_network_memory_bytes') > 3 * MIB // 2,
+            lambda: 'they are not counted',
+        )
 
     def test_budgets_follow_the_memory_unless_a_flag_sets_them(self):
         for flags, client_mib in ([], 64), ([f'--max-client-memory-bytes={100 * MIB}'], 100):
             member = self.member(f'--memory-limit-bytes={256 * MIB}', *flags)
             self.assertEqual(member.metric('mainstay_memory_limit_bytes'), 256 * MIB)
-            self.assertEqual(member.metric('mainstay_network_memory_limit_bytes{port="client"}'), client_mib * MIB)
+            self.assertEqual(
+                member.metric('mainstay_network_memory_limit_bytes{port="client"}'),
+                client_mib * MIB,
+            )
 
     def test_requests_and_json_responses_beyond_the_client_budget_succeed(self):
         member = self.member(f'--memory-limit-bytes={128 * MIB}')
         check_output(*load(member, 'fill', 'large', 40, 500000)[:-1], '--streams=40')
-        found = member.call('kv/range', {'key': encode('large'), 'range_end': encode('largf'), 'limit': 39})
+        found = member.call(
+            'kv/range', {'key': encode('large'), 'range_end': encode('largf'), 'limit': 39}
+        )
         self.assertEqual((len(found['kvs']), found['more'], found['count']), (39, True, '40'))
         self.assertEqual(member.metric('mainstay_network_memory_refusals_total'), 0)
 
     def test_client_that_stops_sending_large_requests_does_not_block_others(self):
         member = self.member(f'--memory-limit-bytes={128 * MIB}')
         for _ in range(200):
-            member.send_raw(http2.HANDSHAKE + http2.grpc_headers(1, '/etcdserverpb.KV/Put') +
-                            http2.frame(http2.DATA, 0, 1, (2 * MIB).to_bytes(5, 'big')))
+            member.send_raw(
+                http2.HANDSHAKE
+                + http2.grpc_headers(1, '/etcdserverpb.KV/Put')
+                + http2.frame(http2.DATA, 0, 1, (2 * MIB).to_bytes(5, 'big'))
+            )
         wait_until(lambda: member.metric('mainstay_network_memory_waiting') > 150, member.log)
         self.fill(member, 'large', 1, MIB)
         member.put({'json': 'v' * (MIB // 2)})

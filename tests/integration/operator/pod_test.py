@@ -1,4 +1,5 @@
 """Tests `mainstayctl run-pod` with real members. The test plays the kubelet and the Kubernetes API."""
+
 import http.server
 import json
 import os
@@ -7,7 +8,16 @@ import shutil
 import signal
 import threading
 
-from tests.harness import READY, Process, TestCase, binary, main, run, self_signed_certificate, wait_until
+from tests.harness import (
+    READY,
+    Process,
+    TestCase,
+    binary,
+    main,
+    run,
+    self_signed_certificate,
+    wait_until,
+)
 from tests.harness.servers import Background, server_context
 
 LIMIT_S = 180
@@ -34,7 +44,9 @@ class KubernetesApi(http.server.BaseHTTPRequestHandler):
             self.respond(404, {'reason': 'NotFound'})
 
     def do_POST(self):
-        self.server.events.append(json.loads(self.rfile.read(int(self.headers['Content-Length'])))['message'])
+        self.server.events.append(
+            json.loads(self.rfile.read(int(self.headers['Content-Length'])))['message']
+        )
         self.respond(201, {})
 
     def do_PATCH(self):
@@ -69,7 +81,9 @@ class PodTest(TestCase):
         cluster = self.cluster(0)
         self.work = cluster.work
         # Pod N is 127.0.0.1N, so that all pods can have the same ports.
-        self.client_url, self.peer_url = (f'http://127.0.0.1{{}}:{cluster.reserve_port()}' for _ in range(2))
+        self.client_url, self.peer_url = (
+            f'http://127.0.0.1{{}}:{cluster.reserve_port()}' for _ in range(2)
+        )
         self.pods = [cluster.close_later(Process(self.work / f'{n}.log')) for n in range(3)]
         self.addCleanup(self.stop_all)
         for name in ('token', 'namespace', 'password'):
@@ -81,27 +95,62 @@ class PodTest(TestCase):
     def launch(self, n):
         (self.work / str(n)).mkdir(exist_ok=True)
         return self.pods[n].spawn(
-            binary('mainstayctl'), 'run-pod', f'--name=store-{n}', f'--volume={self.work}/{n}', '--client-url', self.client_url,
-            '--peer-url', self.peer_url, f'--kubernetes-url=https://127.0.0.1:{self.api.server_port}', '--service-account-dir', self.work,
-            '--root-password-file', self.work / 'password',
-            '--user=pods:secret', '--check-every=1s', '--command-timeout=2s', *self.flags, '--', binary('mainstay'), '--unsafe-no-fsync',
-            '--bcrypt-cost=4', '--socket-reuse-address', '--listen-client-urls', self.client_url.format(n),
-            '--listen-peer-urls', self.peer_url.format(n), env=os.environ | self.variables)
+            binary('mainstayctl'),
+            'run-pod',
+            f'--name=store-{n}',
+            f'--volume={self.work}/{n}',
+            '--client-url',
+            self.client_url,
+            '--peer-url',
+            self.peer_url,
+            f'--kubernetes-url=https://127.0.0.1:{self.api.server_port}',
+            '--service-account-dir',
+            self.work,
+            '--root-password-file',
+            self.work / 'password',
+            '--user=pods:secret',
+            '--check-every=1s',
+            '--command-timeout=2s',
+            *self.flags,
+            '--',
+            binary('mainstay'),
+            '--unsafe-no-fsync',
+            '--bcrypt-cost=4',
+            '--socket-reuse-address',
+            '--listen-client-urls',
+            self.client_url.format(n),
+            '--listen-peer-urls',
+            self.peer_url.format(n),
+            env=os.environ | self.variables,
+        )
 
     def wait(self, condition, running=()):
         """Returns the first true result of `condition`. Until then, starts each pod in `running` whenever it does not run."""
+
         def attempt():
             for n in running:
                 if not self.pods[n].is_running():
                     self.launch(n)
             return condition()
-        return wait_until(attempt, lambda: '\n\n'.join(pod.log_tail() for pod in self.pods if pod.process), LIMIT_S, interval=0.3)
+
+        return wait_until(
+            attempt,
+            lambda: '\n\n'.join(pod.log_tail() for pod in self.pods if pod.process),
+            LIMIT_S,
+            interval=0.3,
+        )
 
     def wait_for_log(self, n, text):
         self.wait(lambda: text in self.pods[n].log(), [n])
 
     def try_ctl(self, n, *arguments):
-        done = run('mainstayctl', '--endpoints', self.client_url.format(n), '--user=pods:secret', *arguments)
+        done = run(
+            'mainstayctl',
+            '--endpoints',
+            self.client_url.format(n),
+            '--user=pods:secret',
+            *arguments,
+        )
         return done.stdout if done.returncode == 0 else ''
 
     def ctl(self, n, *arguments):
@@ -109,10 +158,15 @@ class PodTest(TestCase):
 
     def scale(self, replicas):
         """Scales like a StatefulSet, and waits until exactly its pods are voters. Returns the member list."""
+
         def settled():
             members = self.try_ctl(0, 'member', 'list')
-            return (members.count('\n') == members.count(', false') == replicas
-                    and all(self.try_ctl(n, 'member', 'list') == members for n in range(1, replicas)) and members)
+            return (
+                members.count('\n') == members.count(', false') == replicas
+                and all(self.try_ctl(n, 'member', 'list') == members for n in range(1, replicas))
+                and members
+            )
+
         self.api.replicas = replicas
         surplus = [pod for pod in self.pods[replicas:] if pod.is_running()]
         for pod in surplus:
@@ -145,11 +199,15 @@ class PodTest(TestCase):
         self.stop_all()
         self.api.record, self.api.replicas = None, 3
         self.launch(0).expect_log('only 1 of 3 pods say that they are empty')
-        self.flags = ['--command-timeout=10s']  # Pod 1 has only one termination in which to shrink the cluster below.
+        self.flags = [
+            '--command-timeout=10s'
+        ]  # Pod 1 has only one termination in which to shrink the cluster below.
         self.assertEqual(self.scale(3), members)
         self.flags = []
         self.assert_value(0, 'kept')
-        self.wait(lambda: not (self.work / '0/data/member/log.incomplete').exists())  # It may vote again.
+        self.wait(
+            lambda: not (self.work / '0/data/member/log.incomplete').exists()
+        )  # It may vote again.
 
         # Pod 2 is down while the StatefulSet shrinks, and later returns with the volume of a removed member.
         self.pods[2].kill()
@@ -160,14 +218,18 @@ class PodTest(TestCase):
         # The cluster continues from pod 1. No quorum can form, so the annotation stays until pod 1 uses it.
         self.stop_all()
         self.erase(0)
-        self.api.record = self.api.record | {'metadata': {'annotations': {'force-new-cluster': 'store-1'}}}
+        self.api.record = self.api.record | {
+            'metadata': {'annotations': {'force-new-cluster': 'store-1'}}
+        }
         self.api.replicas = 3
         self.flags = ['--command-timeout=10s']  # The pod reads the annotation only once.
         self.wait(lambda: self.try_ctl(1, 'get', 'key'), [1])
         self.flags = []
         self.scale(3)
         self.assert_value(0, 'kept')
-        self.assertGreater(json.loads(self.ctl(0, 'get', 'key', '-w=json'))['header']['revision'], 10**9)
+        self.assertGreater(
+            json.loads(self.ctl(0, 'get', 'key', '-w=json'))['header']['revision'], 10**9
+        )
         self.assertNotIn('metadata', self.api.record)
         for old in ('1/data.before', '2/data.removed', '2/data.removed-2'):
             self.assertTrue((self.work / old / 'member').exists(), old)
@@ -219,7 +281,9 @@ class PodTest(TestCase):
         self.scale(1)
         self.stop_all()
         self.api.replicas, self.variables = 1, {'ETCD_LOGGER': 'none'}
-        self.wait(lambda: re.search('the server has exited.*unknown logger', str(self.api.events)), [0])
+        self.wait(
+            lambda: re.search('the server has exited.*unknown logger', str(self.api.events)), [0]
+        )
 
     def test_an_existing_root_keeps_its_password(self):
         self.scale(1)
@@ -242,7 +306,9 @@ class PodTest(TestCase):
         self.variables['TMPDIR'] = str(self.work)
         # The old volume has a quorum by itself, so it must not start before the restore has created the record.
         self.api.replicas = 2
-        self.flags.append('--command-timeout=30s')  # A pod with data starts if the API does not respond in time.
+        self.flags.append(
+            '--command-timeout=30s'
+        )  # A pod with data starts if the API does not respond in time.
         self.wait_for_log(1, 'this volume has data, but a restore is requested')
         self.flags.pop()
         self.assertNotIn(READY, self.pods[1].log())

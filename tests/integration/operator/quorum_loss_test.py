@@ -1,10 +1,20 @@
 """Tests `mainstayctl recover-quorum`, by following the steps that it prints."""
+
 import os
 import re
 import shutil
 import subprocess
 
-from tests.harness import TIMEOUT_S, FastTestCase, binary, check_output, encode, main, run, wait_until
+from tests.harness import (
+    TIMEOUT_S,
+    FastTestCase,
+    binary,
+    check_output,
+    encode,
+    main,
+    run,
+    wait_until,
+)
 from tests.harness.backups import BackupCluster
 from tests.harness.docs import recovery_commands
 
@@ -12,17 +22,31 @@ WRITES = {f'k{i}': 'v' for i in range(20)}
 
 
 def recover(members, *arguments):
-    return run('mainstayctl', '--endpoints', ','.join(m.address for m in members), '--dial-timeout=60s', 'recover-quorum', *arguments)
+    return run(
+        'mainstayctl',
+        '--endpoints',
+        ','.join(m.address for m in members),
+        '--dial-timeout=60s',
+        'recover-quorum',
+        *arguments,
+    )
 
 
 class QuorumLossTest(FastTestCase):
     def plan(self, members, *arguments):
         """Waits until the members have noticed the loss of their quorum, and returns the command's output."""
-        return wait_until(lambda: recover(members, *arguments).stdout, lambda: recover(members, *arguments).stderr, interval=0.2)
+        return wait_until(
+            lambda: recover(members, *arguments).stdout,
+            lambda: recover(members, *arguments).stderr,
+            interval=0.2,
+        )
 
     def assert_refused(self, text, members, *arguments):
-        done = wait_until(lambda: text in (done := recover(members, *arguments)).stderr and done,
-                          lambda: recover(members, *arguments), interval=0.2)
+        done = wait_until(
+            lambda: text in (done := recover(members, *arguments)).stderr and done,
+            lambda: recover(members, *arguments),
+            interval=0.2,
+        )
         self.assertEqual((done.returncode, done.stdout), (1, ''))
 
     def follow(self, plan, first):
@@ -30,8 +54,16 @@ class QuorumLossTest(FastTestCase):
         for member in first.cluster.members:
             member.stop()
         variables = {'DATA_DIR': first.dir, 'NAME': first.name, 'PEER_URL': first.peer_url}
-        done = subprocess.run(['sh', '-ec', recovery_commands(plan)], capture_output=True, text=True, timeout=TIMEOUT_S, env={
-            'PATH': f'{binary("")}:{os.defpath}', **{name: value for name, value in variables.items() if name in plan}})
+        done = subprocess.run(
+            ['sh', '-ec', recovery_commands(plan)],
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            env={
+                'PATH': f'{binary("")}:{os.defpath}',
+                **{name: value for name, value in variables.items() if name in plan},
+            },
+        )
         self.assertEqual(done.returncode, 0, plan + done.stderr)
         self.assertTrue(list(first.dir.glob('member.before-*/wal/*.wal')))
         first.start()
@@ -66,7 +98,12 @@ class QuorumLossTest(FastTestCase):
         leader.log_in()
         other.pause()
         leader.begin_call('kv/put', {'key': encode('last'), 'value': encode('v')})
-        wait_until(lambda: leader.metric('mainstay_raft_last_entry_index') > leader.metric('etcd_server_proposals_committed_total'))
+        wait_until(
+            lambda: (
+                leader.metric('mainstay_raft_last_entry_index')
+                > leader.metric('etcd_server_proposals_committed_total')
+            )
+        )
         other.kill()
         # While the member still leads, the command would try to log in until its dial timeout.
         wait_until(lambda: leader.metric('etcd_server_has_leader') == 0)
@@ -82,10 +119,13 @@ class QuorumLossTest(FastTestCase):
         for member in members:
             member.stop()
             shutil.rmtree(member.dir / 'member/wal')
-            self.assertIn('recover-quorum', run('mainstayutl', 'log', 'repair', '--data-dir', member.dir).stdout)
+            self.assertIn(
+                'recover-quorum',
+                run('mainstayutl', 'log', 'repair', '--data-dir', member.dir).stdout,
+            )
         plan = self.plan(members, *(member.dir for member in members))
         self.assertEqual(plan.count('has lost entries of its WAL'), 3, plan)
-        newest, = (member for member in members if f'Newest:  {member.name}' in plan)
+        (newest,) = (member for member in members if f'Newest:  {member.name}' in plan)
         self.assertIn('acknowledged writes may be missing', self.follow(plan, newest))
         self.assertEqual(newest.contents(), WRITES)
 
@@ -118,7 +158,9 @@ class QuorumLossTest(FastTestCase):
         committed = deposed.metric('etcd_server_proposals_committed_total')
         for key in WRITES:
             deposed.begin_call('kv/put', {'key': encode(key)})
-        wait_until(lambda: deposed.metric('mainstay_raft_last_entry_index') >= committed + len(WRITES))
+        wait_until(
+            lambda: deposed.metric('mainstay_raft_last_entry_index') >= committed + len(WRITES)
+        )
         deposed.stop()
         for member in others:
             member.kill()

@@ -1,4 +1,5 @@
 """Tests `mainstayctl quota`, and what an operator sees of a full store."""
+
 import concurrent.futures
 import json
 import re
@@ -14,29 +15,55 @@ class QuotaTest(FastTestCase):
         self.assertEqual(member.ctl('quota', 'list'), '')
         member.ctl('quota', 'set', '/registry/*/', '--keys=2', '--bytes=1.5MiB')
         member.put({'/registry/pods/a': '1', '/registry/pods/b': '2', '/registry/jobs/a': '3'})
-        self.assertRegex(member.ctl_error('put', '/registry/pods/c', '3'), '(?s)prefix quota exceeded.*/registry/pods/ holds 2 keys')
-        self.assertEqual(member.wait_for_entry('a write exceeds a prefix quota; delete keys under the prefix or raise the quota')['prefix'],
-                         '/registry/pods/')
-        self.assertRegex(member.ctl('quota', 'list'), r'(?s)/registry/pods/ +2 of 2 +\d+ B of 1.6 MB.*/registry/jobs/ +1 of 2')
-        listed, = json.loads(member.ctl('quota', 'list', '-w', 'json'))['quotas']
+        self.assertRegex(
+            member.ctl_error('put', '/registry/pods/c', '3'),
+            '(?s)prefix quota exceeded.*/registry/pods/ holds 2 keys',
+        )
+        self.assertEqual(
+            member.wait_for_entry(
+                'a write exceeds a prefix quota; delete keys under the prefix or raise the quota'
+            )['prefix'],
+            '/registry/pods/',
+        )
+        self.assertRegex(
+            member.ctl('quota', 'list'),
+            r'(?s)/registry/pods/ +2 of 2 +\d+ B of 1.6 MB.*/registry/jobs/ +1 of 2',
+        )
+        (listed,) = json.loads(member.ctl('quota', 'list', '-w', 'json'))['quotas']
         self.assertEqual(listed['quota'], {'pattern': '/registry/*/', 'bytes': 1572864, 'keys': 2})
-        wait_until(lambda: re.search(r'^mainstay_prefix_quota_used_ratio.* 1$', member.metrics(), re.MULTILINE))
-        self.assertNotIn('/registry', member.metrics(), 'metrics need no login, so they must not show keys')
+        wait_until(
+            lambda: re.search(
+                r'^mainstay_prefix_quota_used_ratio.* 1$', member.metrics(), re.MULTILINE
+            )
+        )
+        self.assertNotIn(
+            '/registry', member.metrics(), 'metrics need no login, so they must not show keys'
+        )
 
         member.ctl('quota', 'set', '/registry/*/', '--keys=2', '--warn-only')
         member.put({'/registry/pods/c': '3'})
         self.assertIn('\nmainstay_prefix_quota_warnings_total 1\n', member.metrics())
         member.ctl('quota', 'delete', '/registry/*/')
-        self.assertIn('no quota has this pattern', member.ctl_error('quota', 'delete', '/registry/*/'))
+        self.assertIn(
+            'no quota has this pattern', member.ctl_error('quota', 'delete', '/registry/*/')
+        )
         wait_until(lambda: '\nmainstay_prefix_quota_used_ratio 0\n' in member.metrics())
 
     def test_bad_input_gets_a_clear_error(self):
         member = self.member()
-        self.assertIn('whole path component', member.ctl_error('quota', 'set', '/registry/*', '--keys=1'))
+        self.assertIn(
+            'whole path component', member.ctl_error('quota', 'set', '/registry/*', '--keys=1')
+        )
         self.assertIn('needs a positive limit', member.ctl_error('quota', 'set', '/registry/'))
         for size in '', '-1', '1X', '1.2.3', '1GiBB', '99999999T':
-            self.assertIn('--bytes must be a size', member.ctl_error('quota', 'set', '/a/', f'--bytes={size}'))
-        for flag in '--emergency-compaction-retention=0s', '--protected-prefixes=a,', '--protected-prefixes=/a*':
+            self.assertIn(
+                '--bytes must be a size', member.ctl_error('quota', 'set', '/a/', f'--bytes={size}')
+            )
+        for flag in (
+            '--emergency-compaction-retention=0s',
+            '--protected-prefixes=a,',
+            '--protected-prefixes=/a*',
+        ):
             self.assertIn(flag.split('=')[0], run('mainstay', flag).stderr)
 
     def test_quotas_are_not_keys(self):
@@ -55,7 +82,7 @@ class QuotaTest(FastTestCase):
 
     def test_a_restore_has_the_quotas_of_its_moment(self):
         cluster = self.enterContext(BackupCluster(1))
-        member, = cluster.start()
+        (member,) = cluster.start()
         cluster.wait_for_backup(member)
         for keys in 2, 3:
             member.ctl('quota', 'set', '/a/', f'--keys={keys}')
@@ -76,7 +103,12 @@ class QuotaTest(FastTestCase):
     def test_no_client_raises_the_private_alarm(self):
         member = self.member()
         for action in 'ACTIVATE', 'GET':
-            self.assertEqual(member.post('maintenance/alarm', {'action': action, 'memberID': 1, 'alarm': 1001})[0], 400)
+            self.assertEqual(
+                member.post('maintenance/alarm', {'action': action, 'memberID': 1, 'alarm': 1001})[
+                    0
+                ],
+                400,
+            )
 
     def test_quotas_survive_a_snapshot_and_its_restore(self):
         member = self.member()
@@ -90,16 +122,25 @@ class QuotaTest(FastTestCase):
     def test_a_full_store_names_its_largest_prefix_and_keeps_a_reserve(self):
         member = self.member(f'--quota-backend-bytes={16 << 20}', '--protected-prefixes=/vital/*/')
         member.put({f'/registry/secrets/{i}': 'x' * 1_000_000 for i in range(17)})
-        self.assertIn('database space exceeded', member.ctl_error('put', '/registry/secrets/last', input='x' * 1_000_000))
+        self.assertIn(
+            'database space exceeded',
+            member.ctl_error('put', '/registry/secrets/last', input='x' * 1_000_000),
+        )
         wait_until(lambda: 'alarm:NOSPACE' in member.ctl('alarm', 'list'))
         self.assertIn('database space exceeded', member.ctl_error('put', '/vital/a', ''))
         member.put({'/vital/a/b': '', '/tenant/leases/team/a': ''})
         self.assertIn('ALARM NOSPACE', member.get('/health')[1])
         self.assertEqual(member.get('/health?exclude=NOSPACE')[0], 200)
-        warning = member.wait_for_entry('the store is almost full; compact it, delete keys or raise --quota-backend-bytes')
-        self.assertRegex(warning['largest-prefixes'], r'^/registry/secrets/ \(1\d MB live, 0 B history\)')
-        self.assertRegex(member.ctl('quota', 'status'),
-                         r'(?s)17 MB of 17 MB \(101%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*/registry/secrets/ +17 ')
+        warning = member.wait_for_entry(
+            'the store is almost full; compact it, delete keys or raise --quota-backend-bytes'
+        )
+        self.assertRegex(
+            warning['largest-prefixes'], r'^/registry/secrets/ \(1\d MB live, 0 B history\)'
+        )
+        self.assertRegex(
+            member.ctl('quota', 'status'),
+            r'(?s)17 MB of 17 MB \(101%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*/registry/secrets/ +17 ',
+        )
         self.assertRegex(member.ctl('quota', 'status', '/vital/'), r'/vital/ +1 ')
         deleted = member.call('kv/deleterange', {'key': encode('/registry/secrets/0')})
         member.ctl('compaction', '--physical', deleted['header']['revision'])
@@ -107,7 +148,10 @@ class QuotaTest(FastTestCase):
         member.put({'small': ''})
 
     def test_a_retention_turns_emergency_compaction_off_unless_the_flag_is_set(self):
-        for flags, state in ([], 'off, because .*--auto-compaction-retention'), (['--emergency-compaction=true'], 'on'):
+        for flags, state in (
+            ([], 'off, because .*--auto-compaction-retention'),
+            (['--emergency-compaction=true'], 'on'),
+        ):
             member = self.member('--auto-compaction-retention=72h', *flags)
             self.assertRegex(member.ctl('quota', 'status'), f'Emergency compaction: +{state}')
 
@@ -115,7 +159,10 @@ class QuotaTest(FastTestCase):
         member = self.member('--quota-backend-bytes=100000', '--bcrypt-cost=4')
         member.ctl('user', 'add', 'guest:secret')
         member.enable_auth()
-        self.assertIn('permission denied', member.ctl_error('--user=guest:secret', 'put', 'key', input='x' * 200_000))
+        self.assertIn(
+            'permission denied',
+            member.ctl_error('--user=guest:secret', 'put', 'key', input='x' * 200_000),
+        )
         member.ctl('--user=root:secret', 'put', 'key', 'value')
 
 

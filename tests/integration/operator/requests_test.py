@@ -1,7 +1,16 @@
 """Tests that the server log alone identifies the clients and requests that make a member slow."""
+
 import re
 
-from tests.harness import ALL_KEYS, FastTestCase, encode, main, post_on, self_signed_certificate, wait_until
+from tests.harness import (
+    ALL_KEYS,
+    FastTestCase,
+    encode,
+    main,
+    post_on,
+    self_signed_certificate,
+    wait_until,
+)
 
 COSTS, STATS, SLOW_APPLY = 'clients that cost most', 'request stats', 'apply request took too long'
 ALL_ARE_SLOW = '--warning-unary-request-duration=1ns', '--warning-apply-duration=1ns'
@@ -9,7 +18,9 @@ ALL_ARE_SLOW = '--warning-unary-request-duration=1ns', '--warning-apply-duration
 
 def seconds(duration):
     units = {'ns': 1e-9, 'µs': 1e-6, 'ms': 1e-3, 's': 1, 'm': 60}
-    return sum(float(number) * units[unit] for number, unit in re.findall(r'([\d.]+)([^\d.]+)', duration))
+    return sum(
+        float(number) * units[unit] for number, unit in re.findall(r'([\d.]+)([^\d.]+)', duration)
+    )
 
 
 def stats_of(member, method):
@@ -20,22 +31,39 @@ class ClientCostTest(FastTestCase):
     def test_the_client_that_lists_all_keys_ranks_first(self):
         """Fifty clients on five hosts send the same number of range requests. One of them requests all keys."""
         member = self.member('--client-cost-log-interval=1s')
-        member.put({f'/registry/pods/{i}': 'v' * 100000 for i in range(40)} | {'/registry/leases/a': 'v'})
+        member.put(
+            {f'/registry/pods/{i}': 'v' * 100000 for i in range(40)} | {'/registry/leases/a': 'v'}
+        )
         clients = [member.connect(f'127.0.0.{2 + i % 5}') for i in range(50)]
         heavy = clients[17]
 
         def first_of_three():
             for client in clients:
-                post_on(client, 'kv/range', ALL_KEYS if client is heavy else {'key': encode('/registry/leases/a')})
+                post_on(
+                    client,
+                    'kv/range',
+                    ALL_KEYS if client is heavy else {'key': encode('/registry/leases/a')},
+                )
             # Every second, the member logs its most expensive clients. Find such a line in which
             # the top client has completed a large range request. On a busy machine, a second can
             # pass without one.
-            tops = [line['clients'][0] for line in member.log_entries(COSTS) if len(line['clients']) == 3]
-            return next((top for top in tops if top['sent-bytes'] > 4000000 and top['requests'] > 0), None)
+            tops = [
+                line['clients'][0]
+                for line in member.log_entries(COSTS)
+                if len(line['clients']) == 3
+            ]
+            return next(
+                (top for top in tops if top['sent-bytes'] > 4000000 and top['requests'] > 0), None
+            )
 
         top = wait_until(first_of_three, member.log)
-        self.assertEqual([top[name] for name in ('address', 'several-connections', 'method', 'prefix', 'ranges')],
-                         ['%s:%d' % heavy.sock.getsockname(), False, '/etcdserverpb.KV/Range', '', True])
+        self.assertEqual(
+            [
+                top[name]
+                for name in ('address', 'several-connections', 'method', 'prefix', 'ranges')
+            ],
+            ['%s:%d' % heavy.sock.getsockname(), False, '/etcdserverpb.KV/Range', '', True],
+        )
 
     def test_the_cost_of_an_open_watch_is_attributed_to_its_user(self):
         member = self.member('--client-cost-log-interval=1s')
@@ -45,53 +73,101 @@ class ClientCostTest(FastTestCase):
 
         def watcher():
             member.put({'/jobs/a': 'v' * 100000})
-            return next((c for line in member.log_entries(COSTS) for c in line['clients'] if c['sent-bytes'] > 100000), None)
+            return next(
+                (
+                    c
+                    for line in member.log_entries(COSTS)
+                    for c in line['clients']
+                    if c['sent-bytes'] > 100000
+                ),
+                None,
+            )
 
         found = wait_until(watcher, member.log, interval=0.1)
-        self.assertEqual((found['method'], found['user'], found['prefix']), ('/etcdserverpb.Watch/Watch', 'root', '/jobs/'))
+        self.assertEqual(
+            (found['method'], found['user'], found['prefix']),
+            ('/etcdserverpb.Watch/Watch', 'root', '/jobs/'),
+        )
 
 
 class SlowRequestTest(FastTestCase):
     def assert_phases(self, line, *names):
-        phases = {name[5:]: seconds(text) for name, text in line.items() if name.startswith('time-')}
+        phases = {
+            name[5:]: seconds(text) for name, text in line.items() if name.startswith('time-')
+        }
         self.assertLessEqual(set(names), set(phases))
         self.assertAlmostEqual(sum(phases.values()), seconds(line['time spent']))
 
     def test_slow_request_lines_show_the_client_the_request_and_the_time_of_each_phase(self):
         leader, member, _ = self.cluster(3, *ALL_ARE_SLOW).start()
         member.put({'/a': 'v' * 900000})
-        put = member.wait_for_entry(STATS, lambda line: line['request count'] == 1 and line['code'] == 'OK')
-        self.assertEqual((put['level'], put['request content'], put['request size']), ('warn', 'key:"/a" value_size:900000', 900008))
+        put = member.wait_for_entry(
+            STATS, lambda line: line['request count'] == 1 and line['code'] == 'OK'
+        )
+        self.assertEqual(
+            (put['level'], put['request content'], put['request size']),
+            ('warn', 'key:"/a" value_size:900000', 900008),
+        )
         self.assert_phases(put, 'queue', 'log-sync', 'apply')
         applied = leader.wait_for_entry(SLOW_APPLY, lambda line: line['remote'] == put['remote'])
-        self.assertEqual((applied['request'], applied['revision']), (put['request content'], put['revision']))
+        self.assertEqual(
+            (applied['request'], applied['revision']), (put['request content'], put['revision'])
+        )
         member.contents()
         read = member.wait_for_entry(STATS, lambda line: line['response size'] > 900000)
-        self.assertEqual((read['request content'], read['response count']), (r'key:"\x00" range_end:"\x00"', 1))
+        self.assertEqual(
+            (read['request content'], read['response count']), (r'key:"\x00" range_end:"\x00"', 1)
+        )
         self.assert_phases(read, 'queue', 'read-index', 'read', 'sending')
-        member.wait_for_entry(SLOW_APPLY, lambda line: (line['prefix'], line['remote']) == ('read-only range ', read['remote']))
+        member.wait_for_entry(
+            SLOW_APPLY,
+            lambda line: (line['prefix'], line['remote']) == ('read-only range ', read['remote']),
+        )
 
     def test_the_user_is_taken_from_the_client_certificate(self):
-        member, = self.cluster(1).members
-        pem, url = self_signed_certificate(member.cluster.work, 'apiserver'), 'https://' + member.address
-        member.start(*ALL_ARE_SLOW, '--listen-client-urls', url, '--cert-file', pem, '--key-file', pem, '--trusted-ca-file', pem)
+        (member,) = self.cluster(1).members
+        pem, url = (
+            self_signed_certificate(member.cluster.work, 'apiserver'),
+            'https://' + member.address,
+        )
+        member.start(
+            *ALL_ARE_SLOW,
+            '--listen-client-urls',
+            url,
+            '--cert-file',
+            pem,
+            '--key-file',
+            pem,
+            '--trusted-ca-file',
+            pem,
+        )
         member.ctl('--cert', pem, '--key', pem, '--cacert', pem, 'get', 'a')
         self.assertEqual(stats_of(member, 'Range')['user'], 'apiserver')
 
     def test_debug_logs_each_request_and_no_secret(self):
         member = self.member('--log-level=debug', '--warning-apply-duration=1ns')
         pair = {'key': encode('"\n' + 'k' * 9000), 'value': encode('hunter2')}
-        member.call('kv/txn', {'compare': [{'target': 'VALUE', **pair}], 'success': [{'request_range': {'key': pair['key']}}],
-                               'failure': [{'request_txn': {'success': [{'request_put': pair}]}}]})
+        member.call(
+            'kv/txn',
+            {
+                'compare': [{'target': 'VALUE', **pair}],
+                'success': [{'request_range': {'key': pair['key']}}],
+                'failure': [{'request_txn': {'success': [{'request_put': pair}]}}],
+            },
+        )
         member.call('kv/txn', {'compare': [{'target': 'VALUE', **pair}] * 100})
         member.enable_auth('hunter2')
         token = member.call('auth/authenticate', {'name': 'root', 'password': 'hunter2'})['token']
         member.ctl('--auth-jwt-token', token, 'put', 'a', 'hunter2')
         put = stats_of(member, 'Put')
         self.assertEqual((put['level'], put['user']), ('debug', 'root'))
-        self.assertIn(r'compare:<target:VALUE key:"\"\nkkk', stats_of(member, 'Txn')['request content'])
+        self.assertIn(
+            r'compare:<target:VALUE key:"\"\nkkk', stats_of(member, 'Txn')['request content']
+        )
         member.stop()
-        self.assertLess(max(len(line['request content']) for line in member.log_entries(STATS)), 1500)
+        self.assertLess(
+            max(len(line['request content']) for line in member.log_entries(STATS)), 1500
+        )
         for secret in 'hunter2', encode('hunter2'), token.split('.')[0], '$2', encode('$2a'):
             self.assertNotIn(secret, member.log())
 
@@ -101,7 +177,11 @@ class SlowRequestTest(FastTestCase):
         for _ in range(500):
             post_on(client, 'kv/range', ALL_KEYS)
         client.request('GET', '/metrics')
-        counts = dict(re.findall(r'^mainstay_slow_(\w+)_total (\d+)', client.getresponse().read().decode(), re.M))
+        counts = dict(
+            re.findall(
+                r'^mainstay_slow_(\w+)_total (\d+)', client.getresponse().read().decode(), re.M
+            )
+        )
         member.stop()
         logged = len(member.log_entries(STATS))
         self.assertEqual(counts, {'requests': '500', 'request_lines_suppressed': str(500 - logged)})

@@ -1,4 +1,5 @@
 """Tests the interfaces that operators use: help, log messages, profiles and make-mirror. Also tests damage_store."""
+
 import concurrent.futures
 import gzip
 import os
@@ -7,39 +8,85 @@ import re
 import select
 import unittest.mock
 
-from tests.harness import TIMEOUT_S, FastTestCase, check_output, encode, main, run, self_signed_certificate, wait_until
+from tests.harness import (
+    TIMEOUT_S,
+    FastTestCase,
+    check_output,
+    encode,
+    main,
+    run,
+    self_signed_certificate,
+    wait_until,
+)
 
 
 def put_in_one_txn(member, keys, value='v'):
-    member.call('kv/txn', {'success': [{'request_put': {'key': encode(key), 'value': encode(value)}} for key in keys]})
+    member.call(
+        'kv/txn',
+        {
+            'success': [
+                {'request_put': {'key': encode(key), 'value': encode(value)}} for key in keys
+            ]
+        },
+    )
 
 
 class MessageTest(FastTestCase):
     def test_help_shows_defaults_and_the_startup_line_shows_every_flag(self):
-        defaults = dict(re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help=all').stdout, re.M))
-        self.assertEqual([defaults[name] for name in ('snapshot-count', 'pre-vote', 'warning-apply-duration', 'listen-peer-urls')],
-                         ['10000', 'true', '100ms', 'http://localhost:2380'])
-        with unittest.mock.patch.dict(os.environ, ETCD_DISCOVERY_PASSWORD='hunter2', ETCD_ROOT_PASSWORD='hunter2'):
-            member = self.member('--snapshot-catchup-entries=1000', '--discovery-user=me:hunter2', '--v2-deprecation=gone',
-                                 '--max-snapshots=9', '--bootstrap-defrag-threshold-megabytes=1000')
-        start, = member.log_entries('starting an etcd server')
+        defaults = dict(
+            re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help=all').stdout, re.M)
+        )
+        self.assertEqual(
+            [
+                defaults[name]
+                for name in (
+                    'snapshot-count',
+                    'pre-vote',
+                    'warning-apply-duration',
+                    'listen-peer-urls',
+                )
+            ],
+            ['10000', 'true', '100ms', 'http://localhost:2380'],
+        )
+        with unittest.mock.patch.dict(
+            os.environ, ETCD_DISCOVERY_PASSWORD='hunter2', ETCD_ROOT_PASSWORD='hunter2'
+        ):
+            member = self.member(
+                '--snapshot-catchup-entries=1000',
+                '--discovery-user=me:hunter2',
+                '--v2-deprecation=gone',
+                '--max-snapshots=9',
+                '--bootstrap-defrag-threshold-megabytes=1000',
+            )
+        (start,) = member.log_entries('starting an etcd server')
         self.assertLessEqual(set(defaults), set(start))
         self.assertEqual(start['listen-peer-urls'], [member.peer_url])
         self.assertEqual(start['quota-backend-bytes'], 2 << 30)
         self.assertNotIn('hunter2', member.log())
-        for text in ('"snapshot-catchup-entries":1000', '"v2-deprecation":"write-only"', 'Skipping defragmentation',
-                     '--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8',
-                     '--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced'):
+        for text in (
+            '"snapshot-catchup-entries":1000',
+            '"v2-deprecation":"write-only"',
+            'Skipping defragmentation',
+            '--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8',
+            '--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced',
+        ):
             self.assertIn(text, member.log())
 
     def test_the_allocator_accepts_its_options_silently(self):
         self.assertEqual(run('mainstay', '--version').stderr, '')
 
     def test_each_flag_without_effect_warns(self):
-        flags = dict(re.findall(r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help=all').stdout, re.M))
+        flags = dict(
+            re.findall(
+                r"^  --(\S+) '(.*)'\n    No effect", run('mainstay', '--help=all').stdout, re.M
+            )
+        )
         self.assertIn('backend-batch-limit', flags)
         member = self.member(*(f'--{name}={value}' for name, value in flags.items()))
-        self.assertEqual({line['flag'] for line in member.log_entries('this flag has no effect in Mainstay')}, set(flags))
+        self.assertEqual(
+            {line['flag'] for line in member.log_entries('this flag has no effect in Mainstay')},
+            set(flags),
+        )
 
     def test_a_quota_above_8_gb_causes_no_warning(self):
         member = self.member(f'--quota-backend-bytes={100 << 30}')
@@ -56,26 +103,44 @@ class MessageTest(FastTestCase):
         member.stop()
         self.assertNotIn('finished scheduled compaction', member.log())
         member.start()
-        self.assertEqual(member.wait_for_entry('finished scheduled compaction')['compact-revision'], 5)
+        self.assertEqual(
+            member.wait_for_entry('finished scheduled compaction')['compact-revision'], 5
+        )
 
     def test_a_restore_logs_the_members_that_it_adds(self):
         member = self.member()
         work = member.cluster.work
         member.ctl('snapshot', 'save', work / 'db')
-        self.assertRegex(run('mainstayutl', 'snapshot', 'restore', work / 'db', '--data-dir', work / 'new').stderr,
-                         'added member.*"added-peer-id":"8e9e05c52164694d"')
+        self.assertRegex(
+            run(
+                'mainstayutl', 'snapshot', 'restore', work / 'db', '--data-dir', work / 'new'
+            ).stderr,
+            'added member.*"added-peer-id":"8e9e05c52164694d"',
+        )
 
     def test_a_member_logs_that_a_peer_rejects_its_certificate_name(self):
         cluster = self.cluster(2)
         files = [self_signed_certificate(cluster.work, member.name) for member in cluster.members]
         trusted = cluster.work / 'ca.pem'
-        trusted.write_text(''.join(file.read_text().partition('-----END PRIVATE KEY-----\n')[2] for file in files))
+        trusted.write_text(
+            ''.join(file.read_text().partition('-----END PRIVATE KEY-----\n')[2] for file in files)
+        )
         for member in cluster.members:
             member.peer_url = member.peer_url.replace('http', 'https')
         for member, file in zip(cluster.members, files):
-            member.launch('--peer-cert-file', file, '--peer-key-file', file, '--peer-trusted-ca-file', trusted,
-                          '--peer-cert-allowed-cn=m1')
-        self.assertTrue(cluster.members[1].wait_for_log('remote error: tls: bad certificate'), cluster.members[1].log())
+            member.launch(
+                '--peer-cert-file',
+                file,
+                '--peer-key-file',
+                file,
+                '--peer-trusted-ca-file',
+                trusted,
+                '--peer-cert-allowed-cn=m1',
+            )
+        self.assertTrue(
+            cluster.members[1].wait_for_log('remote error: tls: bad certificate'),
+            cluster.members[1].log(),
+        )
 
 
 class ProfileTest(FastTestCase):
@@ -87,6 +152,7 @@ class ProfileTest(FastTestCase):
             body = response.read()
             connection.close()
             return gzip.decompress(body) if response.status == 200 else body
+
         with concurrent.futures.ThreadPoolExecutor() as pool:
             profile = pool.submit(fetch)
             while not profile.done():
@@ -106,16 +172,27 @@ class ProfileTest(FastTestCase):
         self.assertIn(b' 500 ', refused.recv(100))
         for rival in rivals:
             rival.close()
-        wait_until(lambda: b'RenderText' in self.profile_under_load(member, 'profile?seconds=1'), member.log)
+        wait_until(
+            lambda: b'RenderText' in self.profile_under_load(member, 'profile?seconds=1'),
+            member.log,
+        )
 
     def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
-        if not re.search(rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()):  # Its file name, or the prefix of its messages.
+        if not re.search(
+            rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()
+        ):  # Its file name, or the prefix of its messages.
             self.skipTest('this build does not use jemalloc')
         with unittest.mock.patch.dict(os.environ, MALLOC_CONF='prof:true'):
             if 'Invalid conf pair: prof:true' in run('mainstay', '--version').stderr:
                 self.skipTest("this build's jemalloc lacks profiling")
-        wait_until(lambda: member.put({'k': 'v' * 500000}) and b'Applier' in self.profile_under_load(member, 'heap'), member.log)
+        wait_until(
+            lambda: (
+                member.put({'k': 'v' * 500000})
+                and b'Applier' in self.profile_under_load(member, 'heap')
+            ),
+            member.log,
+        )
 
 
 class CommandLineTest(FastTestCase):
@@ -124,19 +201,31 @@ class CommandLineTest(FastTestCase):
         for page in range(9):
             put_in_one_txn(source, [f'o_{page}_{i}' for i in range(112)])
         source.put({'other': 'v'})
-        source.spawn_ctl('make-mirror', '--prefix=o_', '--dest-prefix=d_', '--max-txn-ops=2', copy.address)
+        source.spawn_ctl(
+            'make-mirror', '--prefix=o_', '--dest-prefix=d_', '--max-txn-ops=2', copy.address
+        )
         wait_until(lambda: copy.call('kv/range', {'key': encode('d_8_99')}).get('kvs'), copy.log)
         put_in_one_txn(source, ['o_a', 'o_b', 'o_c'])
         source.call('kv/deleterange', {'key': encode('o_0_0')})
         source.put({'o_a': 'new'})
-        expected = {'d' + key[1:]: value for key, value in source.contents().items() if key != 'other'}
+        expected = {
+            'd' + key[1:]: value for key, value in source.contents().items() if key != 'other'
+        }
         wait_until(lambda: copy.contents() == expected, copy.log)
 
     def test_make_mirror_does_not_overwrite_its_own_source(self):
         source = self.member()
         source.put({'a/x': 'outer', 'a/b/x': 'inner'})
         wait_until(lambda: 'history_id' in source.ctl('history', 'a/x', '-w', 'json'))
-        failed = run('mainstayctl', '--endpoints', source.address, 'make-mirror', '--prefix=a/', '--dest-prefix=a/b/', source.address)
+        failed = run(
+            'mainstayctl',
+            '--endpoints',
+            source.address,
+            'make-mirror',
+            '--prefix=a/',
+            '--dest-prefix=a/b/',
+            source.address,
+        )
         self.assertIn('would overwrite its own source', failed.stderr)
         self.assertEqual(source.contents(), {'a/x': 'outer', 'a/b/x': 'inner'})
 
@@ -145,17 +234,35 @@ class CommandLineTest(FastTestCase):
         source.put({'o_2': 'v', 'o_3': 'v', 'o_4': 'v'})
         source.call('kv/compaction', {'revision': 3})
         copy.enable_auth('pw')
-        failed = run('mainstayctl', '--endpoints', source.address, 'make-mirror', '--rev=2', copy.address)
-        self.assertEqual((failed.returncode, failed.stderr), (1, 'Error: etcdserver: mvcc: required revision has been compacted\n'))
-        source.spawn_ctl('make-mirror', '--prefix=o_', '--no-dest-prefix', '--rev=4', '--dest-user=root:pw', copy.address)
-        self.assertEqual(wait_until(lambda: copy.ctl('--user=root:pw', 'get', '', '--prefix'), copy.log), '4\nv\n')
+        failed = run(
+            'mainstayctl', '--endpoints', source.address, 'make-mirror', '--rev=2', copy.address
+        )
+        self.assertEqual(
+            (failed.returncode, failed.stderr),
+            (1, 'Error: etcdserver: mvcc: required revision has been compacted\n'),
+        )
+        source.spawn_ctl(
+            'make-mirror',
+            '--prefix=o_',
+            '--no-dest-prefix',
+            '--rev=4',
+            '--dest-user=root:pw',
+            copy.address,
+        )
+        self.assertEqual(
+            wait_until(lambda: copy.ctl('--user=root:pw', 'get', '', '--prefix'), copy.log),
+            '4\nv\n',
+        )
 
     def test_check_perf_draws_a_bar_on_a_terminal(self):
         screen, terminal = pty.openpty()
         self.member().spawn_ctl('check', 'perf', stderr=terminal)
         os.close(terminal)
         with open(screen, 'rb', buffering=0) as drawn:
-            wait_until(lambda: re.search(rb'\r\d+ / 60 \[[= ]{40}\] \d+%', drawn.read(4096)), lambda: 'no bar')
+            wait_until(
+                lambda: re.search(rb'\r\d+ / 60 \[[= ]{40}\] \d+%', drawn.read(4096)),
+                lambda: 'no bar',
+            )
 
 
 class DamageToolTest(FastTestCase):
@@ -165,7 +272,12 @@ class DamageToolTest(FastTestCase):
         healthy = member.call('maintenance/hashkv', {})['hash']
         self.assertEqual(run('damage_store', member.dir, 'key', 'a').returncode, 1)
         member.stop()
-        for code, *what in (0, 'key', 'a'), (0, 'revision', '4'), (1, 'key', 'd'), (1, 'page', '9999'):
+        for code, *what in (
+            (0, 'key', 'a'),
+            (0, 'revision', '4'),
+            (1, 'key', 'd'),
+            (1, 'page', '9999'),
+        ):
             self.assertEqual(run('damage_store', member.dir, *what).returncode, code)
         member.start()
         self.assertEqual(member.contents(), {'a': '2', 'b': '1', 'c': '2'})

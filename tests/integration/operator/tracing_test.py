@@ -1,4 +1,5 @@
 """Tests the spans that a member exports, with a collector that speaks just enough gRPC and OTLP."""
+
 import collections
 import socket
 import socketserver
@@ -13,20 +14,35 @@ TRACE, PARENT = '0af7651916cd43dd8448eb211c80319c', 'b7ad6b7169203331'
 TRACE_ALL = '--distributed-tracing-sampling-rate=1000000'
 UNAVAILABLE, INVALID_ARGUMENT = 14, 3
 
-Span = collections.namedtuple('Span', 'trace id parent state name kind began ended attributes events status')
+Span = collections.namedtuple(
+    'Span', 'trace id parent state name kind began ended attributes events status'
+)
 
 
 def attributes_of(key_values):
     types = {1: bytes.decode, 2: bool, 3: lambda number: number - (number >> 63 << 64)}
-    return {pair[1][0].decode(): types[kind](value)
-            for pair in map(decode, key_values) for kind, (value,) in decode(pair[2][0]).items()}
+    return {
+        pair[1][0].decode(): types[kind](value)
+        for pair in map(decode, key_values)
+        for kind, (value,) in decode(pair[2][0]).items()
+    }
 
 
 def span_of(message):
     span = decode(message)
-    return Span(span[1][0].hex(), span[2][0].hex(), span[4][0].hex(), span[3][0].decode(), span[5][0].decode(), span[6][0],
-                span[7][0], span[8][0], attributes_of(span[9]), [decode(event)[2][0].decode() for event in span[11]],
-                [dict(decode(status)) for status in span[15]])
+    return Span(
+        span[1][0].hex(),
+        span[2][0].hex(),
+        span[4][0].hex(),
+        span[3][0].decode(),
+        span[5][0].decode(),
+        span[6][0],
+        span[7][0],
+        span[8][0],
+        attributes_of(span[9]),
+        [decode(event)[2][0].decode() for event in span[11]],
+        [dict(decode(status)) for status in span[15]],
+    )
 
 
 class ExportHandler(socketserver.StreamRequestHandler):
@@ -41,7 +57,12 @@ class ExportHandler(socketserver.StreamRequestHandler):
                 flags = 0
             elif payload:
                 body += payload
-                self.wfile.write(b''.join(http2.frame(http2.WINDOW_UPDATE, 0, s, len(payload).to_bytes(4, 'big')) for s in (0, stream)))
+                self.wfile.write(
+                    b''.join(
+                        http2.frame(http2.WINDOW_UPDATE, 0, s, len(payload).to_bytes(4, 'big'))
+                        for s in (0, stream)
+                    )
+                )
         code = collector.errors.pop(0) if collector.errors else 0
         if code == 0:
             collector.accept(body[5:])
@@ -56,14 +77,22 @@ class Collector(Background, socketserver.TCPServer):
         self.address_family = socket.AF_UNIX if path else socket.AF_INET
         super().__init__(path or ('127.0.0.1', 0), ExportHandler)
         self.address = f'unix://{path}' if path else '%s:%d' % self.server_address
-        self.awake, self.errors, self.spans, self.resource, self.received = threading.Event(), [], {}, None, b''
+        self.awake, self.errors, self.spans, self.resource, self.received = (
+            threading.Event(),
+            [],
+            {},
+            None,
+            b'',
+        )
         self.awake.set()
         self.start()
 
     def accept(self, request):
         resource_spans = decode(decode(request)[1][0])
         self.resource = attributes_of(decode(resource_spans[1][0])[1])
-        self.spans = self.spans | {span.id: span for span in map(span_of, decode(resource_spans[2][0])[2])}
+        self.spans = self.spans | {
+            span.id: span for span in map(span_of, decode(resource_spans[2][0])[2])
+        }
         self.received += request
 
     def named(self, name):
@@ -82,58 +111,116 @@ class TracingTest(FastTestCase):
     def start(self, *flags, path=None, **environment):
         self.collector = Collector(path)
         self.addCleanup(self.collector.close)
-        member, = self.cluster(1).members
+        (member,) = self.cluster(1).members
         member.environment = environment
-        member.start('--enable-distributed-tracing', f'--distributed-tracing-address={self.collector.address}', *flags)
+        member.start(
+            '--enable-distributed-tracing',
+            f'--distributed-tracing-address={self.collector.address}',
+            *flags,
+        )
         return member
 
     def test_spans_have_the_names_and_attributes_of_etcd_and_no_values(self):
-        member = self.start(TRACE_ALL, '--distributed-tracing-instance-id=one',
-                            OTEL_RESOURCE_ATTRIBUTES='zone = a+b%2Cc,service.name=overridden')
+        member = self.start(
+            TRACE_ALL,
+            '--distributed-tracing-instance-id=one',
+            OTEL_RESOURCE_ATTRIBUTES='zone = a+b%2Cc,service.name=overridden',
+        )
         lease = int(member.call('lease/grant', {'TTL': 600})['ID'])
         member.put({'a': 'the secret'})
         member.call('kv/range', {'key': encode('a'), 'range_end': '//8=', 'limit': 3})
-        member.call('kv/txn', {'compare': [{'key': encode('a'), 'target': 'VALUE', 'value': encode('the secret')}],
-                               'success': [{'request_delete_range': {'key': encode('b')}}]})
+        member.call(
+            'kv/txn',
+            {
+                'compare': [{'key': encode('a'), 'target': 'VALUE', 'value': encode('the secret')}],
+                'success': [{'request_delete_range': {'key': encode('b')}}],
+            },
+        )
         member.call('kv/deleterange', {'key': encode('a')})
         member.call('kv/compaction', {'revision': 2})
         member.ctl('get', '--stream', 'a')
         member.ctl('lease', 'keep-alive', '--once', f'{lease:x}')
         member.call('lease/revoke', {'ID': lease})
-        member.begin_call('watch', {'create_request': {'key': encode('a'), 'prev_kv': True}}).getresponse().readline()
+        member.begin_call(
+            'watch', {'create_request': {'key': encode('a'), 'prev_kv': True}}
+        ).getresponse().readline()
         member.stop()
         read = {'range_begin': 'a', 'range_end': '', 'rev': 0, 'limit': 0, 'count_only': False}
         expected = {
             'KV/Put': ('put', {'key': 'a'}),
-            'KV/Range': ('range', read | {'range_end': r'\xff\xff', 'limit': 3, 'keys_only': False}),
+            'KV/Range': (
+                'range',
+                read | {'range_end': r'\xff\xff', 'limit': 3, 'keys_only': False},
+            ),
             'KV/RangeStream': ('range_streaming', read),
-            'KV/Txn': ('txn', {'compare_first_key': 'a', 'success_first_key': 'b', 'success_first_type': 'delete_range',
-                               'success_first_lease': -1, 'compare_len': 1, 'success_len': 1, 'failure_len': 0,
-                               'read_only': False}),
+            'KV/Txn': (
+                'txn',
+                {
+                    'compare_first_key': 'a',
+                    'success_first_key': 'b',
+                    'success_first_type': 'delete_range',
+                    'success_first_lease': -1,
+                    'compare_len': 1,
+                    'success_len': 1,
+                    'failure_len': 0,
+                    'read_only': False,
+                },
+            ),
             'KV/DeleteRange': ('delete_range', {'range_begin': 'a', 'range_end': ''}),
             'KV/Compact': ('compact', {'is_physical': False, 'rev': 2}),
             'Lease/LeaseGrant': ('lease_grant', {'id': lease, 'ttl': 600}),
             'Lease/LeaseKeepAlive': ('lease_renew', {'id': lease}),
             'Lease/LeaseRevoke': ('lease_revoke', {'id': lease}),
-            'Watch/Watch': ('watch', {'key': 'a', 'range_end': '', 'start_rev': 0, 'progress_notify': False, 'prev_kv': True,
-                                      'fragment': False})}
+            'Watch/Watch': (
+                'watch',
+                {
+                    'key': 'a',
+                    'range_end': '',
+                    'start_rev': 0,
+                    'progress_notify': False,
+                    'prev_kv': True,
+                    'fragment': False,
+                },
+            ),
+        }
         for method, (name, attributes) in expected.items():
-            (server,), (child,) = self.collector.named('etcdserverpb.' + method), self.collector.named(name)
-            self.assertEqual((server.kind, server.parent, server.attributes['rpc.method']), (2, '', server.name))
-            self.assertEqual((child.kind, child.trace, child.parent, child.attributes), (1, server.trace, server.id, attributes))
-            self.assertTrue(server.began <= child.began <= child.ended <= server.ended, (server, child))
+            (server,), (child,) = (
+                self.collector.named('etcdserverpb.' + method),
+                self.collector.named(name),
+            )
+            self.assertEqual(
+                (server.kind, server.parent, server.attributes['rpc.method']), (2, '', server.name)
+            )
+            self.assertEqual(
+                (child.kind, child.trace, child.parent, child.attributes),
+                (1, server.trace, server.id, attributes),
+            )
+            self.assertTrue(
+                server.began <= child.began <= child.ended <= server.ended, (server, child)
+            )
         self.assertEqual(len({span.trace for span in self.collector.spans.values()}), len(expected))
-        self.assertEqual(self.collector.named('put')[0].events, ['Send raft proposal', 'Receive raft result'])
-        put, = self.collector.named('etcdserverpb.KV/Put')
-        self.assertEqual(sum(ns for name, ns in put.attributes.items() if name.startswith('mainstay.time_ns.')), put.ended - put.began)
-        self.assertEqual(self.collector.resource, {'service.name': 'etcd', 'service.instance.id': 'one', 'zone': 'a+b,c'})
+        self.assertEqual(
+            self.collector.named('put')[0].events, ['Send raft proposal', 'Receive raft result']
+        )
+        (put,) = self.collector.named('etcdserverpb.KV/Put')
+        self.assertEqual(
+            sum(ns for name, ns in put.attributes.items() if name.startswith('mainstay.time_ns.')),
+            put.ended - put.began,
+        )
+        self.assertEqual(
+            self.collector.resource,
+            {'service.name': 'etcd', 'service.instance.id': 'one', 'zone': 'a+b,c'},
+        )
         self.assertNotIn(b'secret', self.collector.received)
 
     def test_the_client_decides_whether_a_request_with_a_trace_context_is_traced(self):
         for flags, keys in (((), ['sampled']), ((TRACE_ALL,), ['sampled', 'malformed'])):
             member = self.start(*flags)
             for key, trace_flags in ('sampled', '01'), ('unsampled', '00'), ('malformed', 'xx'):
-                member.headers = {'Grpc-Metadata-Traceparent': f'00-{TRACE}-{PARENT}-{trace_flags}', 'Grpc-Metadata-Tracestate': 'a=b'}
+                member.headers = {
+                    'Grpc-Metadata-Traceparent': f'00-{TRACE}-{PARENT}-{trace_flags}',
+                    'Grpc-Metadata-Tracestate': 'a=b',
+                }
                 member.put({key: ''})
             member.stop()
             self.assertEqual([span.attributes['key'] for span in self.collector.named('put')], keys)
@@ -153,26 +240,42 @@ class TracingTest(FastTestCase):
         member.post('lease/revoke', {'ID': 5})
         member.post('election/leader', {'name': encode('nobody')})
         member.stop()
-        self.assertEqual([(span.attributes['rpc.response.status_code'], span.status)
-                          for span in self.collector.spans.values() if span.kind == 2],
-                         [('NOT_FOUND', []), ('UNKNOWN', [{2: [b'election: no leader'], 3: [2]}])])
+        self.assertEqual(
+            [
+                (span.attributes['rpc.response.status_code'], span.status)
+                for span in self.collector.spans.values()
+                if span.kind == 2
+            ],
+            [('NOT_FOUND', []), ('UNKNOWN', [{2: [b'election: no leader'], 3: [2]}])],
+        )
 
     def test_requests_succeed_while_the_collector_hangs_and_every_span_is_exported_or_counted(self):
         member = self.start()
         self.collector.awake.clear()
         self.collector.errors = [INVALID_ARGUMENT]
-        member.headers = {'Grpc-Metadata-Traceparent': f'00-{TRACE}-{PARENT}-01', 'Grpc-Metadata-Tracestate': 'a' * 512}
+        member.headers = {
+            'Grpc-Metadata-Traceparent': f'00-{TRACE}-{PARENT}-01',
+            'Grpc-Metadata-Tracestate': 'a' * 512,
+        }
         requests = 0
         while spans_metric(member, 'dropped') == 0:
             requests += 200
             self.assertLess(requests, 5000, 'the queue has no limit')
             for _ in range(200):
-                member.call('kv/range', {'key': encode('\\' * 1024), 'range_end': encode('\\' * 1024)})
+                member.call(
+                    'kv/range', {'key': encode('\\' * 1024), 'range_end': encode('\\' * 1024)}
+                )
         dropped_while_full = spans_metric(member, 'dropped')
         self.collector.awake.set()
         # Each request has two spans. The last, incomplete batch is left for the member to export when it stops.
-        wait_until(lambda: spans_metric(member, 'exported') + spans_metric(member, 'dropped') > 2 * requests - 100,
-                   member.log, interval=0.1)
+        wait_until(
+            lambda: (
+                spans_metric(member, 'exported') + spans_metric(member, 'dropped')
+                > 2 * requests - 100
+            ),
+            member.log,
+            interval=0.1,
+        )
         dropped = spans_metric(member, 'dropped')
         member.stop()
         self.assertEqual(len(self.collector.spans) + dropped, 2 * requests)
@@ -180,7 +283,9 @@ class TracingTest(FastTestCase):
         self.assertIn('failed to export spans', member.log())
 
     def test_spans_reach_a_collector_on_a_unix_socket(self):
-        member = self.start(TRACE_ALL, path=self.enterContext(tempfile.TemporaryDirectory()) + '/otlp')
+        member = self.start(
+            TRACE_ALL, path=self.enterContext(tempfile.TemporaryDirectory()) + '/otlp'
+        )
         member.put({'a': ''})
         member.stop()
         self.assertEqual(len(self.collector.named('put')), 1)
@@ -190,7 +295,12 @@ class TracingTest(FastTestCase):
         self.collector.errors = [UNAVAILABLE] * 1000
         member.put({'a': ''})
         member.stop()
-        self.assertEqual(member.wait_for_entry('dropped the records that could not be written before shutdown')['records'], 2)
+        self.assertEqual(
+            member.wait_for_entry('dropped the records that could not be written before shutdown')[
+                'records'
+            ],
+            2,
+        )
 
 
 if __name__ == '__main__':

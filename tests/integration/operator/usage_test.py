@@ -1,4 +1,5 @@
 """Tests `mainstayctl du` and `mainstayctl top`. tests/unit/api/admin/usage_test.cc tests their figures in detail."""
+
 import fcntl
 import json
 import os
@@ -10,8 +11,16 @@ from tests.harness import TIMEOUT_S, FastTestCase, encode, main, post_on, wait_u
 from tests.harness.backups import moment
 
 HOT_KEY = '/registry/example.com/widgets/team-b/hot'
-HOT_VALUE = json.dumps({'metadata': {'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]}})
-LEAVE_SCREEN = b'\x1b[?1049l'  # An xterm returns to its previous content when it receives these bytes.
+HOT_VALUE = json.dumps(
+    {
+        'metadata': {
+            'managedFields': [{'manager': 'widget-operator', 'time': '2026-01-01T00:00:00Z'}]
+        }
+    }
+)
+LEAVE_SCREEN = (
+    b'\x1b[?1049l'  # An xterm returns to its previous content when it receives these bytes.
+)
 
 
 def write_hot_key(member, times):
@@ -27,10 +36,19 @@ class Terminal:
         os.set_blocking(self.outer, False)
         termios.tcsetwinsize(self.inner, (24, columns))
         self.settings = termios.tcgetattr(self.inner)
-        environment = {name: value for name, value in os.environ.items() if name not in ('LINES', 'COLUMNS')}
-        self.process = member.spawn_ctl('top', '--interval=100ms', f'--command-timeout={TIMEOUT_S}s', stdin=self.inner, stdout=self.inner,
-                                        env=environment | {'TERM': kind}, start_new_session=True,
-                                        preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0)).process
+        environment = {
+            name: value for name, value in os.environ.items() if name not in ('LINES', 'COLUMNS')
+        }
+        self.process = member.spawn_ctl(
+            'top',
+            '--interval=100ms',
+            f'--command-timeout={TIMEOUT_S}s',
+            stdin=self.inner,
+            stdout=self.inner,
+            env=environment | {'TERM': kind},
+            start_new_session=True,
+            preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
+        ).process
         self.output = b''
         member.cluster.close_later(self)
 
@@ -45,6 +63,7 @@ class Terminal:
             except BlockingIOError:
                 pass
             return text in self.output
+
         wait_until(arrived, lambda: self.output)
 
 
@@ -52,23 +71,44 @@ class UsageTest(FastTestCase):
     def test_du_and_top_find_planted_answers_through_a_follower(self):
         leader, follower, third = self.cluster(3).start()
         leader.put({f'/registry/secrets/team-a/{i}': 's' * 30000 for i in range(4)})
-        leader.put({'/registry/minions/node': 'n' * 50000, '/app/\x1b[2J' + 'long' * 100: 'x' * 40000})
+        leader.put(
+            {'/registry/minions/node': 'n' * 50000, '/app/\x1b[2J' + 'long' * 100: 'x' * 40000}
+        )
         follower.contents()
         follower.kill()
         follower.start()
-        wait_until(lambda: 'Growth: 0 of live data' in follower.ctl('du'), lambda: follower.ctl('du'), interval=0.2)
+        wait_until(
+            lambda: 'Growth: 0 of live data' in follower.ctl('du'),
+            lambda: follower.ctl('du'),
+            interval=0.2,
+        )
         leader.put({f'/registry/events/team-b/{i}': 'e' * 5000 for i in range(2)})
         write_hot_key(leader, 5)
         follower.contents()
 
         du = follower.ctl('du')
-        self.assertRegex(du, rf'Growth: +\+10 kB of live data in the last \w+, since {follower.name} started\n'
-                             r'Grew most: /registry/events/, \+10 kB\n')
-        self.assertRegex(du, r'GROWTH\n/registry/secrets/ +4 +120 kB +0 B +54% +0\n/registry/minions/ \(nodes\) ')
-        self.assertRegex(du, r'LARGEST VALUES +SIZE\n/registry/minions/node \(nodes\) +50 kB\n/app/\\x1b\[2Jlong')
-        self.assertRegex(follower.ctl('du', '--sort-by=growth', '--limit=1'), r'GROWTH\n/registry/events/ .*\n\(other keys\) +7 ')
-        self.assertRegex(follower.ctl('du', '--by-namespace', '-d2'), r'GROWTH\nteam-a .*\n  /registry/secrets/team-a/ ')
-        self.assertRegex(follower.ctl('du', '/registry/events/'), r'GROWTH\n/registry/events/team-b/0 +1 ')
+        self.assertRegex(
+            du,
+            rf'Growth: +\+10 kB of live data in the last \w+, since {follower.name} started\n'
+            r'Grew most: /registry/events/, \+10 kB\n',
+        )
+        self.assertRegex(
+            du, r'GROWTH\n/registry/secrets/ +4 +120 kB +0 B +54% +0\n/registry/minions/ \(nodes\) '
+        )
+        self.assertRegex(
+            du, r'LARGEST VALUES +SIZE\n/registry/minions/node \(nodes\) +50 kB\n/app/\\x1b\[2Jlong'
+        )
+        self.assertRegex(
+            follower.ctl('du', '--sort-by=growth', '--limit=1'),
+            r'GROWTH\n/registry/events/ .*\n\(other keys\) +7 ',
+        )
+        self.assertRegex(
+            follower.ctl('du', '--by-namespace', '-d2'),
+            r'GROWTH\nteam-a .*\n  /registry/secrets/team-a/ ',
+        )
+        self.assertRegex(
+            follower.ctl('du', '/registry/events/'), r'GROWTH\n/registry/events/team-b/0 +1 '
+        )
         self.assertIn('/registry/minions/ (nodes)', follower.ctl('quota', 'status'))
         self.assertEqual(follower.ctl('du', '/none'), 'No key has this prefix.\n')
         self.assertEqual(json.loads(follower.ctl('du', '-w', 'json'))['root']['keys'], 9)
@@ -82,7 +122,12 @@ class UsageTest(FastTestCase):
         self.assertRegex(top, r'NAMESPACE\n7 .* team-b\n')
         self.assertRegex(top, rf' {leader.name} +127.0.0.2:{connection.sock.getsockname()[1]} ')
         self.assertIn(f'Not included: {third.name} ', top)
-        self.assertEqual(json.loads(follower.ctl('top', '--since=-10m', '-w', 'json'))['writes']['total']['writes'], 7)
+        self.assertEqual(
+            json.loads(follower.ctl('top', '--since=-10m', '-w', 'json'))['writes']['total'][
+                'writes'
+            ],
+            7,
+        )
         self.assertLessEqual(max(map(len, (du + top).splitlines())), 100)
 
     def test_top_sums_up_the_reads_of_all_members_and_shows_their_latency(self):
@@ -104,7 +149,10 @@ class UsageTest(FastTestCase):
         self.assertRegex(top, r'Latency: get \S+s, list \S+s, write \S+s, sync \S+s ')
         self.assertRegex(top, rf'\n{first.name}( +\S+s/\S+s){{4}}\n')
         self.assertRegex(top, rf'\n{second.name}( +\S+s/\S+s){{2}} +- +\S+s/\S+s\n')
-        self.assertRegex(second.ctl('top', '/registry/pods/shop/'), r'(?s)Reads: +10 in.*The reads cover all of /registry/pods/,')
+        self.assertRegex(
+            second.ctl('top', '/registry/pods/shop/'),
+            r'(?s)Reads: +10 in.*The reads cover all of /registry/pods/,',
+        )
         self.assertNotIn('The reads cover', second.ctl('top', '/registry/pods/'))
         traffic = json.loads(second.ctl('top', '/registry/', '--limit=1', '-w', 'json'))['traffic']
         self.assertEqual((traffic['total']['reads'], len(traffic['reads'])), (13, 1))
@@ -147,8 +195,17 @@ class UsageTest(FastTestCase):
     def test_both_commands_check_their_arguments(self):
         member = self.member()
         member.ctl('du', '--since', moment())
-        self.assertIn('within the last 10 minutes', member.try_ctl('top', '--since=2026-01-01T00:00:00Z').stderr)
-        for arguments in ['du', '--since=2h'], ['du', '--sort-by=name'], ['du', '-d9'], ['top', 'a', 'b'], ['top', '--interval=0']:
+        self.assertIn(
+            'within the last 10 minutes',
+            member.try_ctl('top', '--since=2026-01-01T00:00:00Z').stderr,
+        )
+        for arguments in (
+            ['du', '--since=2h'],
+            ['du', '--sort-by=name'],
+            ['du', '-d9'],
+            ['top', 'a', 'b'],
+            ['top', '--interval=0'],
+        ):
             self.assertEqual(member.try_ctl(*arguments).returncode, 128, arguments)
         self.assertIn('at most 512 bytes', member.try_ctl('du', 'k' * 513).stderr)
 

@@ -1,4 +1,5 @@
 """Tests that `status`, `doctor`, `backup status` and the console name the same problems, and invent none."""
+
 import contextlib
 import json
 import re
@@ -6,11 +7,18 @@ import select
 import socket
 import socketserver
 
-from tests.integration.operator.console_test import call, open_session
-from tests.harness import Member, TestCase, main, self_signed_certificate, start_together, wait_until
+from tests.harness import (
+    Member,
+    TestCase,
+    main,
+    self_signed_certificate,
+    start_together,
+    wait_until,
+)
 from tests.harness.backups import BackupCluster
 from tests.harness.console import Console
 from tests.harness.servers import Background
+from tests.integration.operator.console_test import call, open_session
 
 
 def member_id(member):
@@ -19,6 +27,7 @@ def member_id(member):
 
 class Firewall(Background, socketserver.ThreadingTCPServer):
     """Stands in front of a member's peer port, and can refuse the connections from one other member."""
+
     daemon_threads = True
     request_queue_size = 128
 
@@ -34,7 +43,10 @@ class Firewall(Background, socketserver.ThreadingTCPServer):
         self.blocked = b'x-server-from: %x' % member_id(member)
 
     def finish_request(self, client, _):
-        with contextlib.suppress(OSError), socket.create_connection(('127.0.0.1', self.port)) as server:
+        with (
+            contextlib.suppress(OSError),
+            socket.create_connection(('127.0.0.1', self.port)) as server,
+        ):
             head = client.recv(4096, socket.MSG_PEEK).lower()
             while not (self.blocked and self.blocked in head):
                 for source in select.select([client, server], [], [], 0.1)[0]:
@@ -46,8 +58,12 @@ class Firewall(Background, socketserver.ThreadingTCPServer):
 class VerdictTest(TestCase):
     def setUp(self):
         self.c = self.enterContext(BackupCluster(3))
-        self.c.configure(self.c.url, '--auto-compaction-retention=1h', '--emergency-compaction=true',
-                         access=('--backup-key-file', self.c.key_file))
+        self.c.configure(
+            self.c.url,
+            '--auto-compaction-retention=1h',
+            '--emergency-compaction=true',
+            access=('--backup-key-file', self.c.key_file),
+        )
 
     def watch(self, member):
         self.endpoint, self.console = member, Console(member)
@@ -55,11 +71,17 @@ class VerdictTest(TestCase):
 
     def view(self, name):
         """Returns a line of the form 'VERDICT CHECK SUMMARY' for each finding of a view."""
-        text = (call(self.console, self.secret, 'Findings').text if name == 'console'
-                else self.endpoint.try_ctl(*name.split(), '-w', 'json').stdout)
+        text = (
+            call(self.console, self.secret, 'Findings').text
+            if name == 'console'
+            else self.endpoint.try_ctl(*name.split(), '-w', 'json').stdout
+        )
         report = json.loads(text)
         self.assertNotIn('5e5e5e5e5e', text)  # A part of the backup key.
-        return '\n'.join(f'{f["verdict"]} {f["check"]} {f["summary"]}' for f in report.get('report', report)['findings'])
+        return '\n'.join(
+            f'{f["verdict"]} {f["check"]} {f["summary"]}'
+            for f in report.get('report', report)['findings']
+        )
 
     def expect(self, pattern):
         """Waits for at most a minute until all views show a finding. `backup status` shows only those about backups."""
@@ -67,12 +89,16 @@ class VerdictTest(TestCase):
         commands = ['doctor', 'status'] + ['backup status'] * check.startswith('backup')
 
         def named():
-            return (all(re.search('^' + pattern, self.view(name), re.M) for name in commands + ['console']) and
-                    (verdict == 'ok' or all(map(printed, commands))))
+            return all(
+                re.search('^' + pattern, self.view(name), re.M) for name in commands + ['console']
+            ) and (verdict == 'ok' or all(map(printed, commands)))
 
         def printed(command):
             done = self.endpoint.try_ctl(*command.split())
-            return re.search(pattern, ' '.join(done.stdout.split()), re.I) and (verdict != 'failure' or done.returncode != 0)
+            return re.search(pattern, ' '.join(done.stdout.split()), re.I) and (
+                verdict != 'failure' or done.returncode != 0
+            )
+
         wait_until(named, lambda: f'{pattern} in\n{self.view("console")}', timeout=60, interval=0.2)
 
     def test_all_views_name_problems_of_the_backups(self):
@@ -83,7 +109,10 @@ class VerdictTest(TestCase):
         damaged = json.loads(m1.ctl('backup', 'now', '-w', 'json'))['name']
         next(self.c.target.glob(f'*/snapshots/{damaged}.db.enc')).write_bytes(b'cut')
         # The cluster replaces it with a new one. Only `backup status` reads the older backups.
-        wait_until(lambda: 'warning backups older backups are unreadable' in self.view('backup status'), interval=0.2)
+        wait_until(
+            lambda: 'warning backups older backups are unreadable' in self.view('backup status'),
+            interval=0.2,
+        )
         gone = self.c.target.rename(self.c.work / 'gone')
         self.expect('failure backups m. failed to update the target .*No such file')
         gone.rename(self.c.target)
@@ -94,7 +123,9 @@ class VerdictTest(TestCase):
             member.stop()
             with contextlib.chdir(self.c.work / ('local' if member is m3 else 'target')):
                 member.start('--backup-to=file:///proc/self/cwd')
-        self.expect('failure backup-setup the members write to separate targets: one for m1, m2; one for m3')
+        self.expect(
+            'failure backup-setup the members write to separate targets: one for m1, m2; one for m3'
+        )
         self.assertIn('separate targets', m1.try_ctl('backup', 'check').stdout)
 
         m3.stop()
@@ -106,8 +137,15 @@ class VerdictTest(TestCase):
         m1, m2, m3 = self.c.members
         firewalls = Firewall(m1), Firewall(m2)
         pem = self_signed_certificate(self.c.work, 'member', days=2, age_days=365)
-        m3.flags += ['--max-txn-ops=256', '--listen-metrics-urls', f'https://127.0.0.1:{self.c.reserve_port()}',
-                     '--cert-file', pem, '--key-file', pem]
+        m3.flags += [
+            '--max-txn-ops=256',
+            '--listen-metrics-urls',
+            f'https://127.0.0.1:{self.c.reserve_port()}',
+            '--cert-file',
+            pem,
+            '--key-file',
+            pem,
+        ]
         self.c.start()
         self.watch(m1)
         self.expect('warning settings --max-txn-ops is 128 on m1, m2; 256 on m3')
@@ -119,9 +157,15 @@ class VerdictTest(TestCase):
         m1.ctl('quota', 'set', '/a/', '--keys=1')
         m1.put({'/a/key': 'value'})
         self.expect('warning prefix-quotas /a/ uses 100% of its quota')
-        m1.call('maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': member_id(m2)})
+        m1.call(
+            'maintenance/alarm',
+            {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': member_id(m2)},
+        )
         self.expect('failure alarms NOSPACE on m2')
-        self.assertRegex(''.join(re.findall('(?mi)^(failure|warning) ', m1.try_ctl('status').stdout)), '(?i)^(failure)+(warning)+$')
+        self.assertRegex(
+            ''.join(re.findall('(?mi)^(failure|warning) ', m1.try_ctl('status').stdout)),
+            '(?i)^(failure)+(warning)+$',
+        )
 
         firewalls[0].block(m2)
         firewalls[1].block(m1)
@@ -141,14 +185,19 @@ class VerdictTest(TestCase):
         for member in self.c.members:
             member.kill()
             member.dir = member.dir if member is m3 else member.dir.with_suffix('.restored')
-        plan = re.search(r'--plan (\S+)', self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout)[1]
+        plan = re.search(
+            r'--plan (\S+)',
+            self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout,
+        )[1]
         for member in m1, m2:
             self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
         start_together([m1, m2], '--auto-compaction-retention=0')
         m3.launch()
         self.watch(m1)
         self.expect('failure members m3 belongs to another')
-        self.assertIn('unknown compaction not automatic; not compacted since the restore', self.view('doctor'))
+        self.assertIn(
+            'unknown compaction not automatic; not compacted since the restore', self.view('doctor')
+        )
         self.assertIn(f'Other lineage: {earlier}', m1.try_ctl('backup', 'status').stdout)
 
     def test_a_member_that_starts_without_a_quorum_still_shows_the_backups(self):
@@ -157,26 +206,39 @@ class VerdictTest(TestCase):
         self.c.kill()
         m1.launch()
         done = wait_until(lambda: (seen := m1.try_ctl('backup', 'status')).stdout and seen, m1.log)
-        self.assertRegex(done.stdout, r'(?s)Backups: +UNKNOWN.*revision 1.*Lineage:.*RESTORABLE.*without a quorum')
+        self.assertRegex(
+            done.stdout,
+            r'(?s)Backups: +UNKNOWN.*revision 1.*Lineage:.*RESTORABLE.*without a quorum',
+        )
         self.assertNotRegex(done.stdout, 'Other lineage|none known')
         self.assertEqual(done.returncode, 0)
 
     def test_a_learner_reports_the_prefix_quotas(self):
         learner = self.c.members.pop()
         self.c.members.pop()
-        self.c.start()[0].call('cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True})
+        self.c.start()[0].call(
+            'cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True}
+        )
         self.c.members.append(learner)
         learner.launch('--initial-cluster-state=existing')
-        wait_until(lambda: re.search('ok +prefix-quotas', learner.try_ctl('doctor').stdout), learner.log, interval=0.2)
+        wait_until(
+            lambda: re.search('ok +prefix-quotas', learner.try_ctl('doctor').stdout),
+            learner.log,
+            interval=0.2,
+        )
 
     def expect_no_problem_until(self, pattern):
         """Waits until all voters are healthy. Then expects no warning and no failure, until `pattern` matches."""
+
         def settled():
             lines = self.view('doctor')
             # The tests run without fsync, on a disk of any size.
             self.assertNotRegex(lines, '(?m)^(warning|failure) (?!disk-)')
             return re.search(pattern, lines, re.S)
-        wait_until(lambda: '3 of 3 voters healthy' in self.view('status'), self.c.logs, interval=0.1)
+
+        wait_until(
+            lambda: '3 of 3 voters healthy' in self.view('status'), self.c.logs, interval=0.1
+        )
         wait_until(settled, lambda: self.view('doctor'), interval=0.2)
 
     def test_a_join_and_a_rolling_restart_cause_no_false_finding(self):

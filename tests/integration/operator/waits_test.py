@@ -1,4 +1,5 @@
 """Tests, through mainstayctl, that the waits of the client library end."""
+
 import signal
 
 from tests.harness import TIMEOUT_S, FastTestCase, main, run, wait_until
@@ -16,25 +17,37 @@ class WaitsTest(FastTestCase):
 
     def test_a_lease_keeper_gives_up_on_a_frozen_member(self):
         member = self.member()
-        keeper = member.spawn_ctl('--keepalive-time=1h', 'lease', 'keep-alive', member.ctl('lease', 'grant', '8').split()[1])
+        keeper = member.spawn_ctl(
+            '--keepalive-time=1h',
+            'lease',
+            'keep-alive',
+            member.ctl('lease', 'grant', '8').split()[1],
+        )
         keeper.expect_log('keepalived')
         member.pause()
         keeper.expect_log('expired or revoked')
 
     def test_a_lease_keeper_that_reaches_no_member_claims_no_expiry(self):
-        done = run('mainstayctl', f'--endpoints={self.cluster(1).members[0].address}', '--command-timeout=1s', 'lease', 'keep-alive', '1')
+        done = run(
+            'mainstayctl',
+            f'--endpoints={self.cluster(1).members[0].address}',
+            '--command-timeout=1s',
+            'lease',
+            'keep-alive',
+            '1',
+        )
         self.assertEqual((done.returncode, done.stdout), (2, ''))
         self.assertIn('cannot renew the lease', done.stderr)
 
     def test_single_lease_requests_end_at_the_command_timeout(self):
-        absent, = self.cluster(1).members
+        (absent,) = self.cluster(1).members
         for command in ['keep-alive', '--once', '1'], ['timetolive', '1'], ['list']:
             done = absent.try_ctl('--command-timeout=100ms', 'lease', *command)
             self.assertEqual(done.returncode, 2)
             self.assertIn('context deadline exceeded', done.stderr)
 
     def test_a_signal_ends_a_lock_or_campaign_that_reaches_no_member(self):
-        absent, = self.cluster(1).members
+        (absent,) = self.cluster(1).members
         commands = ['lock', 'name'], ['lock', 'name', 'true'], ['elect', 'name', 'value']
         for waiter in [absent.spawn_ctl(*command) for command in commands]:
             waiter.expect_log('nothing listens there')
@@ -57,7 +70,7 @@ class WaitsTest(FastTestCase):
         member = self.member()
         member.put({'lock/holder': ''})
         waiter = member.spawn_ctl('lock', '--ttl=600', 'lock', 'echo', 'entered')
-        key, = wait_until(lambda: set(member.contents()) - {'lock/holder'})
+        (key,) = wait_until(lambda: set(member.contents()) - {'lock/holder'})
         member.ctl('lease', 'revoke', key.removeprefix('lock/'))
         member.ctl('del', 'lock/holder')
         self.assertNotEqual(waiter.process.wait(TIMEOUT_S), 0)

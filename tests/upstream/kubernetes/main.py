@@ -2,6 +2,7 @@
 
 The tests come unchanged from the module k8s.io/apiserver, which go.mod pins. The logs are in build/storage_tests.
 """
+
 import argparse
 import collections
 import concurrent.futures
@@ -17,8 +18,16 @@ from tests.harness.steps import Step, exit_on_sigterm, run_step, select_steps
 HERE = pathlib.Path(__file__).resolve().parent
 OUT = ROOT / 'build/storage_tests'
 LIMIT_S = 1800  # The time limit of one test binary.
-PACKAGES = {path.split('/')[-1]: f'k8s.io/apiserver/pkg/{path}' for path in (
-    'storage/etcd3', 'storage/cacher', 'storage/cacher/delegator', 'storage/storagebackend/factory', 'registry/generic/registry')}
+PACKAGES = {
+    path.split('/')[-1]: f'k8s.io/apiserver/pkg/{path}'
+    for path in (
+        'storage/etcd3',
+        'storage/cacher',
+        'storage/cacher/delegator',
+        'storage/storagebackend/factory',
+        'registry/generic/registry',
+    )
+}
 
 # This test of the package `delegator` expects the cache to stay at the revision of the last consistent read. Follow-up
 # notifications move the cache to a newer revision, so the test runs without them.
@@ -52,13 +61,28 @@ class Suite:
     def run(self, label, *test_flags, server_flags=''):
         """Runs the tests once. Returns the log's path, and PASS, FAIL or SKIP for the name of each test and subtest."""
         log = OUT / f'{self.name}{label}.log'
-        failure = run_step(Step([self.binary, '-test.v', '-test.parallel=8', *test_flags], self.directory,
-                                {'STORAGE_TEST_SERVER': self.server, 'STORAGE_TEST_FLAGS': server_flags}), log, LIMIT_S, interrupted)
+        failure = run_step(
+            Step(
+                [self.binary, '-test.v', '-test.parallel=8', *test_flags],
+                self.directory,
+                {'STORAGE_TEST_SERVER': self.server, 'STORAGE_TEST_FLAGS': server_flags},
+            ),
+            log,
+            LIMIT_S,
+            interrupted,
+        )
         text = log.read_text(errors='replace')
-        results = {name: result for result, name in re.findall(r'^\s*--- (PASS|FAIL|SKIP): (\S+)', text, re.MULTILINE)}
+        results = {
+            name: result
+            for result, name in re.findall(r'^\s*--- (PASS|FAIL|SKIP): (\S+)', text, re.MULTILINE)
+        }
         # A binary that panics or hangs does not reach its last line, and leaves tests without a result.
-        if not re.search(r'^(PASS|FAIL)$', text, re.MULTILINE) or (failure or '').startswith('exit') != ('FAIL' in results.values()):
-            sys.exit(f'{text[-4000:]}\nThe tests of {self.name} ended abnormally ({failure}). The log is {log}.')
+        if not re.search(r'^(PASS|FAIL)$', text, re.MULTILINE) or (failure or '').startswith(
+            'exit'
+        ) != ('FAIL' in results.values()):
+            sys.exit(
+                f'{text[-4000:]}\nThe tests of {self.name} ended abnormally ({failure}). The log is {log}.'
+            )
         return log, results
 
     def check(self, label, *test_flags, server_flags=''):
@@ -67,10 +91,16 @@ class Suite:
         for name in TIMED.get(self.name, ()):
             for attempt in range(2, ATTEMPTS + 1):
                 if results.get(name) == 'FAIL':
-                    print(f'{name} has a time limit and failed. Attempt {attempt} of {ATTEMPTS} follows.')
-                    results |= self.run(f'-{name}', f'-test.run=^{name}$', server_flags=server_flags)[1]
+                    print(
+                        f'{name} has a time limit and failed. Attempt {attempt} of {ATTEMPTS} follows.'
+                    )
+                    results |= self.run(
+                        f'-{name}', f'-test.run=^{name}$', server_flags=server_flags
+                    )[1]
         for name, result in results.items():
-            if result == 'SKIP' and not any(re.fullmatch(pattern, name) for pattern in SKIPPED_UPSTREAM):
+            if result == 'SKIP' and not any(
+                re.fullmatch(pattern, name) for pattern in SKIPPED_UPSTREAM
+            ):
                 results[name] = 'FAIL'
             if results[name] == 'FAIL':
                 print(f'--- {result}: {name}; see {log}')
@@ -80,14 +110,31 @@ class Suite:
         """Runs NEEDS_IDLE_CACHE with follow-up notifications. Exits if it fails for any reason but a newer revision."""
         log, results = self.run('-follow-ups', f'-test.run={NEEDS_IDLE_CACHE}')
         text = log.read_text(errors='replace')
-        failed = [name for name, result in results.items() if result == 'FAIL' and '/ConsistentList/' in name]
-        revisions = [(int(expected), int(actual)) for expected, actual in re.findall(r'expected: (\d+)\s+actual +: (\d+)', text)]
+        failed = [
+            name
+            for name, result in results.items()
+            if result == 'FAIL' and '/ConsistentList/' in name
+        ]
+        revisions = [
+            (int(expected), int(actual))
+            for expected, actual in re.findall(r'expected: (\d+)\s+actual +: (\d+)', text)
+        ]
         # The test writes up to twice between the read that it takes the expected revision from and this list.
-        if (len(failed) != len(revisions) or any(actual - expected not in (1, 2) for expected, actual in revisions)
-                or any(not name.endswith('/Non-consistent_request_after_consistent_read') for name in failed)
-                or ('FAIL' in results.values() and not failed)):
-            sys.exit(f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. The log is {log}.')
-        print(f'Lists in ConsistentList that follow-up notifications moved to a newer revision: {len(failed)}')
+        if (
+            len(failed) != len(revisions)
+            or any(actual - expected not in (1, 2) for expected, actual in revisions)
+            or any(
+                not name.endswith('/Non-consistent_request_after_consistent_read')
+                for name in failed
+            )
+            or ('FAIL' in results.values() and not failed)
+        ):
+            sys.exit(
+                f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. The log is {log}.'
+            )
+        print(
+            f'Lists in ConsistentList that follow-up notifications moved to a newer revision: {len(failed)}'
+        )
 
 
 def check_package(suite, args):
@@ -95,7 +142,9 @@ def check_package(suite, args):
     if args.run or args.etcd or suite.name != 'delegator':
         return suite.check('', f'-test.run={args.run or ""}')
     results = suite.check('', f'-test.skip={NEEDS_IDLE_CACHE}')
-    idle = suite.check('-no-follow-ups', f'-test.run={NEEDS_IDLE_CACHE}', server_flags=NO_FOLLOW_UPS)
+    idle = suite.check(
+        '-no-follow-ups', f'-test.run={NEEDS_IDLE_CACHE}', server_flags=NO_FOLLOW_UPS
+    )
     if not any('/ConsistentList/' in name for name in idle):
         sys.exit(f'No test matches {NEEDS_IDLE_CACHE} any more. Remove this special case.')
     suite.check_that_the_cache_is_only_fresher()
@@ -107,7 +156,9 @@ def check_packages(suites, args):
     results = []
     with concurrent.futures.ThreadPoolExecutor(len(suites)) as pool:
         try:
-            for suite, found in zip(suites, pool.map(lambda suite: check_package(suite, args), suites)):
+            for suite, found in zip(
+                suites, pool.map(lambda suite: check_package(suite, args), suites)
+            ):
                 print(f'{suite.name}: {summarize(found.items())}')
                 results += found.items()
         finally:
@@ -119,24 +170,44 @@ def summarize(results):
     """Describes a list of (name, result) pairs."""
     tests = collections.Counter(result for name, result in results if '/' not in name)
     subtests = collections.Counter(result for name, result in results if '/' in name)
-    return (f'{tests["PASS"]} of {tests.total()} tests passed, with {subtests["PASS"]} of {subtests.total()} subtests; '
-            f'upstream skips {tests["SKIP"] + subtests["SKIP"]}')
+    return (
+        f'{tests["PASS"]} of {tests.total()} tests passed, with {subtests["PASS"]} of {subtests.total()} subtests; '
+        f'upstream skips {tests["SKIP"] + subtests["SKIP"]}'
+    )
 
 
 def main():
     parser = argparse.ArgumentParser(prog='tools/dev storage_tests', description=__doc__)
     server = parser.add_mutually_exclusive_group()
-    server.add_argument('--bin', metavar='DIR', type=pathlib.Path, help='use these binaries, and do not build build/release')
-    server.add_argument('--etcd', action='store_true', help='test etcd instead of Mainstay, for comparison')
-    parser.add_argument('--run', metavar='REGEX', help='run only the matching tests, as `go test -run` does, with default flags')
-    parser.add_argument('packages', metavar='PACKAGE', nargs='*', help=f'any of {", ".join(PACKAGES)} (default: all)')
+    server.add_argument(
+        '--bin',
+        metavar='DIR',
+        type=pathlib.Path,
+        help='use these binaries, and do not build build/release',
+    )
+    server.add_argument(
+        '--etcd', action='store_true', help='test etcd instead of Mainstay, for comparison'
+    )
+    parser.add_argument(
+        '--run',
+        metavar='REGEX',
+        help='run only the matching tests, as `go test -run` does, with default flags',
+    )
+    parser.add_argument(
+        'packages',
+        metavar='PACKAGE',
+        nargs='*',
+        help=f'any of {", ".join(PACKAGES)} (default: all)',
+    )
     args = parser.parse_args()
     exit_on_sigterm()
     names = select_steps(PACKAGES, args.packages, parser)
     if args.etcd:
         binary = prepare('building etcd', golang.build_etcd) / 'etcd'
     else:
-        binary = (args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay'))).resolve() / 'mainstay'
+        binary = (
+            args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay'))
+        ).resolve() / 'mainstay'
     OUT.mkdir(parents=True, exist_ok=True)
     suites = prepare("building Kubernetes' tests", lambda: [Suite(name, binary) for name in names])
     results = prepare('testing', lambda: check_packages(suites, args))

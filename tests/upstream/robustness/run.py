@@ -1,4 +1,5 @@
 """Runs etcd's robustness suite against Mainstay. See docs/internals/testing.md."""
+
 import argparse
 import collections
 import json
@@ -21,10 +22,22 @@ HERE = pathlib.Path(__file__).resolve().parent
 WORK = ROOT / 'build/robustness'
 RESULTS = WORK / 'results'
 ATTEMPTS = 5  # How often a scenario may run if the machine is too slow for its traffic.
-TIMEOUT_S = 600  # The suite allows one minute for the fault and five minutes for the linearizability check.
+TIMEOUT_S = (
+    600  # The suite allows one minute for the fault and five minutes for the linearizability check.
+)
 # Runs a command in new namespaces. The suite uses fixed ports, and the kernel ends all its members when it exits.
-ISOLATED = ['unshare', *(['--map-root-user'] if os.geteuid() else []), '--net', '--pid', '--kill-child', '--mount-proc',
-            'sh', '-c', 'ip link set lo up && "$@"', 'sh']
+ISOLATED = [
+    'unshare',
+    *(['--map-root-user'] if os.geteuid() else []),
+    '--net',
+    '--pid',
+    '--kill-child',
+    '--mount-proc',
+    'sh',
+    '-c',
+    'ip link set lo up && "$@"',
+    'sh',
+]
 PATH = '/usr/sbin:/usr/bin:/sbin:/bin'
 
 
@@ -34,28 +47,56 @@ class Suite:
     def __init__(self, server, is_etcd):
         self.is_etcd = is_etcd
         golang.go(HERE, 'mod', 'download', 'go.etcd.io/etcd/tests/v3')
-        upstream = pathlib.Path(golang.go(HERE, 'list', '-m', '-f', '{{.Dir}}', 'go.etcd.io/etcd/tests/v3').strip())
+        upstream = pathlib.Path(
+            golang.go(HERE, 'list', '-m', '-f', '{{.Dir}}', 'go.etcd.io/etcd/tests/v3').strip()
+        )
         overlay = WORK / 'overlay.json'
-        overlay.write_text(json.dumps({'Replace': {str(HERE / 'main_test.go'): str(upstream / 'robustness/main_test.go')}}))
+        overlay.write_text(
+            json.dumps(
+                {'Replace': {str(HERE / 'main_test.go'): str(upstream / 'robustness/main_test.go')}}
+            )
+        )
         program = golang.build_tests(HERE, '.', WORK / 'robustness.test', f'-overlay={overlay}')
         (WORK / 'etcd').unlink(missing_ok=True)
         (WORK / 'etcd').symlink_to(server)  # The suite starts a binary of this name.
         golang.build(golang.MODULE, golang.ETCD_COMMANDS['etcdctl'], WORK / 'etcdctl')
-        self.command = [program, f'-bin-dir={WORK}', f'-cert-dir={upstream}/fixtures', f'-etcd={is_etcd}', '-test.v']
+        self.command = [
+            program,
+            f'-bin-dir={WORK}',
+            f'-cert-dir={upstream}/fixtures',
+            f'-etcd={is_etcd}',
+            '-test.v',
+        ]
 
     def scenarios(self):
         """Returns a dictionary that says for each scenario's name whether it can run without failpoints."""
         listing = run_or_exit(*self.command, '-test.run=^TestList$')
-        return {name: external == 'true' for name, external in re.findall(r'^scenario (\S+) (\w+)$', listing, re.M)}
+        return {
+            name: external == 'true'
+            for name, external in re.findall(r'^scenario (\S+) (\w+)$', listing, re.M)
+        }
 
     def run(self, name, directory):
         """Runs a scenario once, and returns its exit status and its log. `directory` gets the log and the report."""
         directory.mkdir(parents=True)
-        command = [*ISOLATED, *self.command, '-test.run=^TestScenario$', f'-test.timeout={TIMEOUT_S}s', f'-scenario={name}']
+        command = [
+            *ISOLATED,
+            *self.command,
+            '-test.run=^TestScenario$',
+            f'-test.timeout={TIMEOUT_S}s',
+            f'-scenario={name}',
+        ]
         with tempfile.TemporaryDirectory(dir=WORK) as data, open(directory / 'log', 'w') as log:
             # EXPECT_DEBUG adds the members' logs to the output.
-            environment = {'PATH': PATH, 'TMPDIR': data, 'RESULTS_DIR': directory, 'EXPECT_DEBUG': 'true'}
-            status = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log).returncode
+            environment = {
+                'PATH': PATH,
+                'TMPDIR': data,
+                'RESULTS_DIR': directory,
+                'EXPECT_DEBUG': 'true',
+            }
+            status = subprocess.run(
+                command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            ).returncode
         return status, (directory / 'log').read_text(errors='replace')
 
 
@@ -63,7 +104,9 @@ def run_scenario(suite, name, number):
     """Runs a scenario until it has a verdict, or ATTEMPTS times. Prints each outcome, and returns the last Verdict."""
     for attempt in range(1, ATTEMPTS + 1):
         began, directory = time.monotonic(), RESULTS / name / f'{number}.{attempt}'
-        verdict, detail = judge(*suite.run(name, directory), planted=name.startswith('planted/'), is_etcd=suite.is_etcd)
+        verdict, detail = judge(
+            *suite.run(name, directory), planted=name.startswith('planted/'), is_etcd=suite.is_etcd
+        )
         print(f'{verdict.value:10} {name} ({time.monotonic() - began:.0f} s): {detail}', flush=True)
         if verdict is Verdict.FAILED:
             print(f'{"":10} The log and the report are in {directory}', flush=True)
@@ -77,15 +120,28 @@ def select(available, patterns):
     for pattern in patterns:
         if not any(pattern in name for name in available):
             sys.exit(f'No scenario matches "{pattern}". Use --list to see the names.')
-    return [name for name in available if not patterns or any(pattern in name for pattern in patterns)]
+    return [
+        name for name in available if not patterns or any(pattern in name for pattern in patterns)
+    ]
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog='tools/dev robustness', description=__doc__)
-    parser.add_argument('names', nargs='*', metavar='NAME', help='run only the scenarios whose names contain NAME')
-    parser.add_argument('--bin', type=pathlib.Path, metavar='DIR', help='use the server in DIR instead of building it')
-    parser.add_argument('--etcd', action='store_true', help='test etcd, in the scenarios that need no failpoints')
-    parser.add_argument('--rounds', type=int, default=1, metavar='N', help='run each scenario N times')
+    parser.add_argument(
+        'names', nargs='*', metavar='NAME', help='run only the scenarios whose names contain NAME'
+    )
+    parser.add_argument(
+        '--bin',
+        type=pathlib.Path,
+        metavar='DIR',
+        help='use the server in DIR instead of building it',
+    )
+    parser.add_argument(
+        '--etcd', action='store_true', help='test etcd, in the scenarios that need no failpoints'
+    )
+    parser.add_argument(
+        '--rounds', type=int, default=1, metavar='N', help='run each scenario N times'
+    )
     parser.add_argument('--list', action='store_true', help='print the names of the scenarios')
     arguments = parser.parse_args()
     if arguments.rounds < 1:
@@ -106,27 +162,46 @@ def find_server(arguments):
 def main():
     arguments = parse_arguments()
     for number in signal.SIGTERM, signal.SIGINT:
-        signal.signal(number, lambda number, _: sys.exit(128 + number))  # subprocess.run() then kills its child.
+        signal.signal(
+            number, lambda number, _: sys.exit(128 + number)
+        )  # subprocess.run() then kills its child.
     probe = subprocess.run([*ISOLATED, 'true'], env={'PATH': PATH}, capture_output=True, text=True)
     if probe.returncode != 0:
-        cannot_run(f'user, network and PID namespaces are needed; run as root outside a container ({probe.stderr.strip()})')
+        cannot_run(
+            f'user, network and PID namespaces are needed; run as root outside a container ({probe.stderr.strip()})'
+        )
     run_or_exit(sys.executable, '-m', 'tests.upstream.robustness.verdict_test')
     server = find_server(arguments)
     shutil.rmtree(RESULTS, ignore_errors=True)
     RESULTS.mkdir(parents=True)
     suite = prepare('building the suite', lambda: Suite(server, arguments.etcd))
-    names = select([name for name, external in suite.scenarios().items() if external or not arguments.etcd], arguments.names)
+    names = select(
+        [name for name, external in suite.scenarios().items() if external or not arguments.etcd],
+        arguments.names,
+    )
     if arguments.list:
         print(*names, sep='\n')
         return
-    outcomes = [(name, run_scenario(suite, name, number + 1)) for number in range(arguments.rounds) for name in names]
-    failed, too_slow = ([name for name, got in outcomes if got is verdict] for verdict in (Verdict.FAILED, Verdict.TOO_SLOW))
+    outcomes = [
+        (name, run_scenario(suite, name, number + 1))
+        for number in range(arguments.rounds)
+        for name in names
+    ]
+    failed, too_slow = (
+        [name for name, got in outcomes if got is verdict]
+        for verdict in (Verdict.FAILED, Verdict.TOO_SLOW)
+    )
     if failed:
         sys.exit(f'{len(failed)} of {len(outcomes)} scenarios failed: {" ".join(failed)}')
     if too_slow:
-        cannot_run(f'this machine was too slow for the traffic of {" ".join(too_slow)}; use a faster or an idle machine')
+        cannot_run(
+            f'this machine was too slow for the traffic of {" ".join(too_slow)}; use a faster or an idle machine'
+        )
     groups = collections.Counter(name.partition('/')[0] for name, _ in outcomes)
-    print(f'{len(outcomes)} scenarios passed on {server.name}: ' + ', '.join(f'{count} {group}' for group, count in groups.items()))
+    print(
+        f'{len(outcomes)} scenarios passed on {server.name}: '
+        + ', '.join(f'{count} {group}' for group, count in groups.items())
+    )
 
 
 if __name__ == '__main__':

@@ -2,6 +2,7 @@
 
 The suite's exit status is not enough. It is also 0 if the suite skipped a scenario or a check, or could not read a WAL.
 """
+
 import enum
 import re
 
@@ -18,7 +19,9 @@ VIOLATION = 'linearization: Failure: illegal'
 class Verdict(enum.Enum):
     PASSED = 'passed'
     FAILED = 'FAILED'
-    TOO_SLOW = 'no verdict'  # Nothing was wrong, but there was less traffic than the suite requires.
+    TOO_SLOW = (
+        'no verdict'  # Nothing was wrong, but there was less traffic than the suite requires.
+    )
 
 
 def judge(status, log, planted=False, is_etcd=False):
@@ -41,5 +44,7 @@ def judge(status, log, planted=False, is_etcd=False):
     if planted:
         return Verdict.FAILED, 'the suite did not find the planted violation'
     fault = re.search(r'^fault: (.*)', log, re.M)[1]
-    successes, failures = re.search(r'Reporting complete traffic\t\{"successes": (\d+), "failures": (\d+)', log).groups()
+    successes, failures = re.search(
+        r'Reporting complete traffic\t\{"successes": (\d+), "failures": (\d+)', log
+    ).groups()
     return Verdict.PASSED, f'{fault}, {successes} successful and {failures} failed requests'

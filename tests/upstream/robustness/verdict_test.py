@@ -1,4 +1,5 @@
 """Tests that a run of the robustness suite passes only if every check has succeeded."""
+
 import unittest
 
 from tests.upstream.robustness.verdict import CHECKS, Verdict, judge
@@ -8,8 +9,11 @@ def logged(message, fields='{}'):
     return f'    logger.go:146: 2026-01-01T00:00:00.000Z\tINFO\t{message}\t{fields}\n'
 
 
-GOOD = ('fault: Kill\n' + logged('Reporting complete traffic', '{"successes": 900, "failures": 9}')
-        + ''.join(map(logged, CHECKS)))
+GOOD = (
+    'fault: Kill\n'
+    + logged('Reporting complete traffic', '{"successes": 900, "failures": 9}')
+    + ''.join(map(logged, CHECKS))
+)
 SLOW = '    traffic.go:1: Requiring minimal 100 qps\n'
 ILLEGAL = '    main_test.go:1: linearization: Failure: illegal\n'
 UNFINISHED = '    main_test.go:1: linearization: Timeout\n'
@@ -17,7 +21,9 @@ UNFINISHED = '    main_test.go:1: linearization: Timeout\n'
 
 class VerdictTest(unittest.TestCase):
     def test_a_complete_run_passes(self):
-        self.assertEqual(judge(0, GOOD), (Verdict.PASSED, 'Kill, 900 successful and 9 failed requests'))
+        self.assertEqual(
+            judge(0, GOOD), (Verdict.PASSED, 'Kill, 900 successful and 9 failed requests')
+        )
         self.assertIs(judge(1, GOOD)[0], Verdict.FAILED)
 
     def test_a_skipped_check_fails(self):
@@ -26,8 +32,14 @@ class VerdictTest(unittest.TestCase):
 
     def test_too_little_traffic_is_no_verdict_and_excuses_nothing(self):
         self.assertIs(judge(1, GOOD + SLOW)[0], Verdict.TOO_SLOW)
-        for problem in (ILLEGAL, UNFINISHED, '    main_test.go:1: hash mismatch\n', 'panic: test timed out\n',
-                        logged('Failed to read WAL'), 'member: {"msg":"the store is faulty"}\n'):
+        for problem in (
+            ILLEGAL,
+            UNFINISHED,
+            '    main_test.go:1: hash mismatch\n',
+            'panic: test timed out\n',
+            logged('Failed to read WAL'),
+            'member: {"msg":"the store is faulty"}\n',
+        ):
             self.assertIs(judge(1, GOOD + SLOW + problem)[0], Verdict.FAILED, problem)
 
     def test_only_a_violation_finds_the_planted_fault(self):

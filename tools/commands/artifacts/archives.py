@@ -1,4 +1,5 @@
 """Writes the archive of the programs and the archive of their debug symbols."""
+
 import re
 import shutil
 
@@ -14,15 +15,23 @@ def write_archive(build):
     build.copy_static_programs(root)
     shutil.copytree(build.installed / 'share/doc/mainstay', root / 'Documentation')
     shutil.copytree(build.installed / 'share', root / 'share', ignore=shutil.ignore_patterns('doc'))
-    (root / 'README.md').write_text((ROOT / 'README.md').read_text().replace('](docs/', '](Documentation/'))
+    (root / 'README.md').write_text(
+        (ROOT / 'README.md').read_text().replace('](docs/', '](Documentation/')
+    )
     write_sbom_and_licenses(build, archive.name, root)
     pack(archive, root.parent, root.name)
 
 
 def write_debug_symbols(build):
     """Writes an archive with the symbols of the static and the dynamic binaries. A debugger finds them by build ID."""
-    for binary in (build.directory / directory / program for directory in ('bin', 'static/bin') for program in PROGRAMS):
-        build_id, = re.findall(r'Build ID: (\w+)', run_or_exit('env', 'LC_ALL=C', 'readelf', '--notes', binary))
+    for binary in (
+        build.directory / directory / program
+        for directory in ('bin', 'static/bin')
+        for program in PROGRAMS
+    ):
+        (build_id,) = re.findall(
+            r'Build ID: (\w+)', run_or_exit('env', 'LC_ALL=C', 'readelf', '--notes', binary)
+        )
         symbols = build.work / f'debug/.build-id/{build_id[:2]}/{build_id[2:]}.debug'
         symbols.parent.mkdir(parents=True, exist_ok=True)
         run_or_exit(build.cache['CMAKE_OBJCOPY'], '--only-keep-debug', binary, symbols)

@@ -1,4 +1,5 @@
 """Describes one finished CMake build, and provides the files that several artifacts share."""
+
 import dataclasses
 import functools
 import json
@@ -18,6 +19,7 @@ ETCD_NAMES = {'etcd': 'mainstay', 'etcdctl': 'mainstayctl', 'etcdutl': 'mainstay
 @dataclasses.dataclass(frozen=True, order=True)
 class Component:
     """A Debian package whose code or data is in an artifact."""
+
     package: str
     version: str
     architecture: str
@@ -30,8 +32,17 @@ def components_with(files, sysroot=''):
     """Returns the set of Components that own these files, on this machine or in a sysroot."""
     query = 'dpkg-query', f'--admindir={sysroot}/var/lib/dpkg'
     owners = re.findall(r'(?m)^(\S+): ', run_or_exit(*query, '-S', *files))
-    lines = run_or_exit(*query, '-W', '-f', '${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\n', *owners)
-    return {Component(*fields, f'{sysroot}/usr/share/doc/{fields[0]}/copyright') for fields in map(str.split, lines.splitlines())}
+    lines = run_or_exit(
+        *query,
+        '-W',
+        '-f',
+        '${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\n',
+        *owners,
+    )
+    return {
+        Component(*fields, f'{sysroot}/usr/share/doc/{fields[0]}/copyright')
+        for fields in map(str.split, lines.splitlines())
+    }
 
 
 def write_file(path, text):
@@ -42,8 +53,19 @@ def write_file(path, text):
 
 def pack(archive, directory, name):
     """Writes `name` in `directory` to a tar file, which is compressed according to its suffix."""
-    run_or_exit('tar', '--sort=name', '--owner=0', '--group=0', '--numeric-owner', f'--mtime=@{os.environ["SOURCE_DATE_EPOCH"]}',
-                '-caf', archive, '-C', directory, name)
+    run_or_exit(
+        'tar',
+        '--sort=name',
+        '--owner=0',
+        '--group=0',
+        '--numeric-owner',
+        f'--mtime=@{os.environ["SOURCE_DATE_EPOCH"]}',
+        '-caf',
+        archive,
+        '-C',
+        directory,
+        name,
+    )
 
 
 class Build:
@@ -51,30 +73,65 @@ class Build:
 
     def __init__(self, directory):
         self.directory = directory
-        self.cache = dict(re.findall(r'(?m)^(\w+):\w+=(.*)', (directory / 'CMakeCache.txt').read_text()))
+        self.cache = dict(
+            re.findall(r'(?m)^(\w+):\w+=(.*)', (directory / 'CMakeCache.txt').read_text())
+        )
         self.sysroot = self.cache.get('CMAKE_SYSROOT', '')
         self.emulator = [self.cache['CMAKE_CROSSCOMPILING_EMULATOR']] if self.sysroot else []
-        reported = dict(re.findall('(.*): (.*)', run_or_exit(*self.emulator, directory / 'static/bin/mainstay', '--version')))
-        self.version, self.etcd_version, self.commit = reported['Mainstay Version'], reported['etcd Version'], reported['Git SHA']
+        reported = dict(
+            re.findall(
+                '(.*): (.*)',
+                run_or_exit(*self.emulator, directory / 'static/bin/mainstay', '--version'),
+            )
+        )
+        self.version, self.etcd_version, self.commit = (
+            reported['Mainstay Version'],
+            reported['etcd Version'],
+            reported['Git SHA'],
+        )
         self.long_version = f'{self.etcd_version}-mainstay.{self.version}'
         self.arch = reported['Go OS/Arch'].removeprefix('linux/')
         self.cpu = {'amd64': 'x86_64', 'arm64': 'aarch64'}[self.arch]
         # The commit's time stands for the time of the build, so that packaging is reproducible.
-        self.epoch = int(os.environ.get('SOURCE_DATE_EPOCH') or
-                         (time.time() if self.commit == 'unknown' else run_or_exit('git', '-C', ROOT, 'log', '-1', '--format=%ct')))
+        self.epoch = int(
+            os.environ.get('SOURCE_DATE_EPOCH')
+            or (
+                time.time()
+                if self.commit == 'unknown'
+                else run_or_exit('git', '-C', ROOT, 'log', '-1', '--format=%ct')
+            )
+        )
         self.created = time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime(self.epoch))
         self.work = WORK / self.arch
         self.installed = self.work / 'installed/usr'
 
     def stage(self):
         """Runs `cmake --install` into `installed`, and strips those binaries and a copy of the static ones."""
-        run_or_exit('env', f'DESTDIR={self.installed.parent}', 'cmake', '--install', self.directory, '--prefix', '/usr')
+        run_or_exit(
+            'env',
+            f'DESTDIR={self.installed.parent}',
+            'cmake',
+            '--install',
+            self.directory,
+            '--prefix',
+            '/usr',
+        )
         (self.work / 'static').mkdir()
         for program in PROGRAMS:
             # The server keeps its symbol table, which /debug/pprof needs for function names.
-            strip = self.cache['CMAKE_STRIP'], '-R', '.comment', '--strip-debug' if program == 'mainstay' else '--strip-all'
+            strip = (
+                self.cache['CMAKE_STRIP'],
+                '-R',
+                '.comment',
+                '--strip-debug' if program == 'mainstay' else '--strip-all',
+            )
             run_or_exit(*strip, self.installed / 'bin' / program)
-            run_or_exit(*strip, self.directory / 'static/bin' / program, '-o', self.work / 'static' / program)
+            run_or_exit(
+                *strip,
+                self.directory / 'static/bin' / program,
+                '-o',
+                self.work / 'static' / program,
+            )
 
     def copy_static_programs(self, directory):
         """Creates `directory` with the static binaries, under their own names and under etcd's."""
@@ -87,12 +144,25 @@ class Build:
     @functools.cached_property
     def dynamic_components(self):
         """The Components inside the dynamically linked programs: static libraries, header libraries and the console's script."""
-        commands = run_or_exit(self.cache['CMAKE_MAKE_PROGRAM'], '-C', self.directory, '-t', 'commands', 'programs')
-        files = {*re.findall(r'/usr/lib/\S*\.a\b', commands), '/usr/include/boost/version.hpp', '/usr/include/utf8cpp/utf8.h'}
-        return components_with(files, self.sysroot) | components_with([self.cache['MAINSTAY_CHART_JS']])
+        commands = run_or_exit(
+            self.cache['CMAKE_MAKE_PROGRAM'], '-C', self.directory, '-t', 'commands', 'programs'
+        )
+        files = {
+            *re.findall(r'/usr/lib/\S*\.a\b', commands),
+            '/usr/include/boost/version.hpp',
+            '/usr/include/utf8cpp/utf8.h',
+        }
+        return components_with(files, self.sysroot) | components_with(
+            [self.cache['MAINSTAY_CHART_JS']]
+        )
 
     @functools.cached_property
     def static_components(self):
         """The Components inside the static programs. tools/cmake/link_static has recorded which libraries the linker read."""
-        records = (json.loads((self.directory / f'static/contents/{program}.json').read_text()) for program in PROGRAMS)
-        return self.dynamic_components | {Component(**entry) for record in records for entry in record}
+        records = (
+            json.loads((self.directory / f'static/contents/{program}.json').read_text())
+            for program in PROGRAMS
+        )
+        return self.dynamic_components | {
+            Component(**entry) for record in records for entry in record
+        }

@@ -1,4 +1,5 @@
 """Writes the software bill of materials of an artifact, as an SPDX 2.3 document in JSON, and the licenses that go with it."""
+
 import hashlib
 import json
 import platform
@@ -19,14 +20,32 @@ UNKNOWN = 'NOASSERTION'
 def _entry(component):
     name, version = component.package, component.version
     # Debian publishes its security advisories by source package and release, so scanners need both.
-    qualifiers = urllib.parse.urlencode({'arch': component.architecture, 'distro': f'debian-{RELEASE}',
-                                         'upstream': f'{component.source}@{component.source_version}'})
+    qualifiers = urllib.parse.urlencode(
+        {
+            'arch': component.architecture,
+            'distro': f'debian-{RELEASE}',
+            'upstream': f'{component.source}@{component.source_version}',
+        }
+    )
     url = f'pkg:deb/debian/{urllib.parse.quote(name)}@{urllib.parse.quote(version)}?{qualifiers}'
-    return {'SPDXID': 'SPDXRef-deb-' + re.sub(r'[^A-Za-z0-9.-]', '-', name), 'name': name, 'versionInfo': version,
-            'supplier': 'Organization: Debian', 'downloadLocation': UNKNOWN, 'filesAnalyzed': False,
-            'sourceInfo': f'built package from: {component.source} {component.source_version}', 'licenseDeclared': UNKNOWN,
-            'licenseComments': "The license is in the Debian package's copyright file.",
-            'externalRefs': [{'referenceCategory': 'PACKAGE-MANAGER', 'referenceType': 'purl', 'referenceLocator': url}]}
+    return {
+        'SPDXID': 'SPDXRef-deb-' + re.sub(r'[^A-Za-z0-9.-]', '-', name),
+        'name': name,
+        'versionInfo': version,
+        'supplier': 'Organization: Debian',
+        'downloadLocation': UNKNOWN,
+        'filesAnalyzed': False,
+        'sourceInfo': f'built package from: {component.source} {component.source_version}',
+        'licenseDeclared': UNKNOWN,
+        'licenseComments': "The license is in the Debian package's copyright file.",
+        'externalRefs': [
+            {
+                'referenceCategory': 'PACKAGE-MANAGER',
+                'referenceType': 'purl',
+                'referenceLocator': url,
+            }
+        ],
+    }
 
 
 def _relationship(subject, kind, other):
@@ -34,22 +53,51 @@ def _relationship(subject, kind, other):
 
 
 def _document(build, name, linked, bundled):
-    packages = [{'SPDXID': MAINSTAY_ID, 'name': 'mainstay', 'versionInfo': build.version, 'primaryPackagePurpose': 'APPLICATION',
-                 'supplier': 'Organization: The Mainstay authors', 'downloadLocation': UNKNOWN, 'filesAnalyzed': False,
-                 'sourceInfo': f'Built from commit {build.commit}.', 'licenseDeclared': 'Apache-2.0'},
-                {'SPDXID': DEBIAN_ID, 'name': 'debian', 'versionInfo': RELEASE, 'primaryPackagePurpose': 'OPERATING_SYSTEM',
-                 'supplier': 'Organization: Debian', 'downloadLocation': UNKNOWN, 'filesAnalyzed': False}]
-    relationships = [_relationship('SPDXRef-DOCUMENT', 'DESCRIBES', MAINSTAY_ID), _relationship(MAINSTAY_ID, 'DEPENDS_ON', DEBIAN_ID)]
+    packages = [
+        {
+            'SPDXID': MAINSTAY_ID,
+            'name': 'mainstay',
+            'versionInfo': build.version,
+            'primaryPackagePurpose': 'APPLICATION',
+            'supplier': 'Organization: The Mainstay authors',
+            'downloadLocation': UNKNOWN,
+            'filesAnalyzed': False,
+            'sourceInfo': f'Built from commit {build.commit}.',
+            'licenseDeclared': 'Apache-2.0',
+        },
+        {
+            'SPDXID': DEBIAN_ID,
+            'name': 'debian',
+            'versionInfo': RELEASE,
+            'primaryPackagePurpose': 'OPERATING_SYSTEM',
+            'supplier': 'Organization: Debian',
+            'downloadLocation': UNKNOWN,
+            'filesAnalyzed': False,
+        },
+    ]
+    relationships = [
+        _relationship('SPDXRef-DOCUMENT', 'DESCRIBES', MAINSTAY_ID),
+        _relationship(MAINSTAY_ID, 'DEPENDS_ON', DEBIAN_ID),
+    ]
     for kind, components in (('STATIC_LINK', linked), ('CONTAINS', bundled)):
         for component in sorted(components):
             packages.append(_entry(component))
             relationships.append(_relationship(MAINSTAY_ID, kind, packages[-1]['SPDXID']))
             relationships.append(_relationship(DEBIAN_ID, 'CONTAINS', packages[-1]['SPDXID']))
     digest = hashlib.sha256(json.dumps([name, build.created, packages]).encode()).digest()
-    return {'spdxVersion': 'SPDX-2.3', 'dataLicense': 'CC0-1.0', 'SPDXID': 'SPDXRef-DOCUMENT', 'name': name,
-            'documentNamespace': f'https://spdx.org/spdxdocs/mainstay-{uuid.UUID(bytes=digest[:16], version=4)}',
-            'creationInfo': {'created': build.created, 'creators': [f'Tool: mainstay-package-{build.version}']},
-            'packages': packages, 'relationships': relationships}
+    return {
+        'spdxVersion': 'SPDX-2.3',
+        'dataLicense': 'CC0-1.0',
+        'SPDXID': 'SPDXRef-DOCUMENT',
+        'name': name,
+        'documentNamespace': f'https://spdx.org/spdxdocs/mainstay-{uuid.UUID(bytes=digest[:16], version=4)}',
+        'creationInfo': {
+            'created': build.created,
+            'creators': [f'Tool: mainstay-package-{build.version}'],
+        },
+        'packages': packages,
+        'relationships': relationships,
+    }
 
 
 def write_sbom(build, name, directory, linked=(), bundled=()):

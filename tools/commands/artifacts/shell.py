@@ -1,4 +1,5 @@
 """Runs the commands that build the artifacts."""
+
 import pathlib
 import shlex
 import subprocess

@@ -1,4 +1,5 @@
 """Writes the Debian packages from deploy/debian, and the RPM package from deploy/rpm."""
+
 import email.utils
 import re
 import shutil
@@ -13,7 +14,9 @@ SYSTEMD = ROOT / 'deploy/systemd'
 
 def _commit_suffix(build):
     """Returns the part of a package's version that makes the package of a later commit an upgrade."""
-    return time.strftime('git%Y%m%d%H%M%S.', time.gmtime(build.epoch)) + build.commit.replace('-', '.')
+    return time.strftime('git%Y%m%d%H%M%S.', time.gmtime(build.epoch)) + build.commit.replace(
+        '-', '.'
+    )
 
 
 def _shlibdeps_flags(build):
@@ -23,8 +26,12 @@ def _shlibdeps_flags(build):
     # dpkg-shlibdeps knows no sysroots, so it gets a package database with the full paths.
     database = shutil.copytree(f'{build.sysroot}/var/lib/dpkg', build.work / 'dpkg')
     for files in database.glob('info/*.list'):
-        files.write_text(''.join(f'{build.sysroot}{path}\n' for path in files.read_text().splitlines()))
-    return f'--admindir={database} ' + ' '.join(f'-l{build.sysroot}/{lib}/{build.cpu}-linux-gnu' for lib in ('lib', 'usr/lib'))
+        files.write_text(
+            ''.join(f'{build.sysroot}{path}\n' for path in files.read_text().splitlines())
+        )
+    return f'--admindir={database} ' + ' '.join(
+        f'-l{build.sysroot}/{lib}/{build.cpu}-linux-gnu' for lib in ('lib', 'usr/lib')
+    )
 
 
 def write_debs(build):
@@ -35,19 +42,45 @@ def write_debs(build):
     shutil.copy(SYSTEMD / 'etcd.service', debian / 'mainstay-etcd.etcd.service')
     version = f'{build.version}+{_commit_suffix(build)}-1'
     maintainer = re.search('Maintainer: (.*)', (debian / 'control').read_text())[1]
-    (debian / 'changelog').write_text(f'mainstay ({version}) unstable; urgency=medium\n\n'
-                                      f'  * Compatible with etcd {build.etcd_version}. The changes are listed in changelog.gz.\n\n'
-                                      f' -- {maintainer}  {email.utils.formatdate(build.epoch)}\n')
+    (debian / 'changelog').write_text(
+        f'mainstay ({version}) unstable; urgency=medium\n\n'
+        f'  * Compatible with etcd {build.etcd_version}. The changes are listed in changelog.gz.\n\n'
+        f' -- {maintainer}  {email.utils.formatdate(build.epoch)}\n'
+    )
     names = build.work / 'names'
     build.copy_static_programs(names)
     for name in ETCD_NAMES:
-        run_or_exit(ROOT / 'tools/cmake/write_manual', names / 'share', *build.emulator, names / name)
-    write_sbom(build, f'mainstay_{version}_{build.arch}.deb', debian / 'mainstay.sbom', build.dynamic_components)
+        run_or_exit(
+            ROOT / 'tools/cmake/write_manual', names / 'share', *build.emulator, names / name
+        )
+    write_sbom(
+        build,
+        f'mainstay_{version}_{build.arch}.deb',
+        debian / 'mainstay.sbom',
+        build.dynamic_components,
+    )
     write_sbom(build, f'mainstay-etcd_{version}_all.deb', debian / 'mainstay-etcd.sbom')
-    sources = sorted({f'{component.source} (= {component.source_version})' for component in build.dynamic_components})
-    run_or_exit('env', 'DEB_RULES_REQUIRES_ROOT=no', f'CC={build.cpu}-linux-gnu-gcc', f'OUT={OUT}', f'BUILT_USING={", ".join(sources)}',
-                f'SHLIBDEPS_FLAGS={_shlibdeps_flags(build)}', 'dpkg-architecture', '-a', build.arch, '-c', 'debian/rules', 'binary',
-                cwd=build.work)
+    sources = sorted(
+        {
+            f'{component.source} (= {component.source_version})'
+            for component in build.dynamic_components
+        }
+    )
+    run_or_exit(
+        'env',
+        'DEB_RULES_REQUIRES_ROOT=no',
+        f'CC={build.cpu}-linux-gnu-gcc',
+        f'OUT={OUT}',
+        f'BUILT_USING={", ".join(sources)}',
+        f'SHLIBDEPS_FLAGS={_shlibdeps_flags(build)}',
+        'dpkg-architecture',
+        '-a',
+        build.arch,
+        '-c',
+        'debian/rules',
+        'binary',
+        cwd=build.work,
+    )
 
 
 def write_rpm(build):
@@ -56,8 +89,22 @@ def write_rpm(build):
     name = f'mainstay-{build.version}-{release}.{build.cpu}.rpm'
     top = build.work / 'rpm'
     write_sbom_and_licenses(build, name, top / 'doc')
-    macros = {'_topdir': top, '_dbpath': top / 'database', '_sourcedir': build.work, '_rpmdir': OUT, '_rpmfilename': name,
-              'mainstay_version': build.version, 'mainstay_release': release,
-              'bundled': ' '.join(sorted({f'bundled({component.source})' for component in build.static_components}))}
-    run_or_exit('rpmbuild', '-bb', f'--target={build.cpu}-linux', *(f'--define={key} {value}' for key, value in macros.items()),
-                ROOT / 'deploy/rpm/mainstay.spec')
+    macros = {
+        '_topdir': top,
+        '_dbpath': top / 'database',
+        '_sourcedir': build.work,
+        '_rpmdir': OUT,
+        '_rpmfilename': name,
+        'mainstay_version': build.version,
+        'mainstay_release': release,
+        'bundled': ' '.join(
+            sorted({f'bundled({component.source})' for component in build.static_components})
+        ),
+    }
+    run_or_exit(
+        'rpmbuild',
+        '-bb',
+        f'--target={build.cpu}-linux',
+        *(f'--define={key} {value}' for key, value in macros.items()),
+        ROOT / 'deploy/rpm/mainstay.spec',
+    )
