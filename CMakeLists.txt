@@ -23,8 +23,7 @@ include(CMakeDependentOption)
 cmake_dependent_option(MAINSTAY_TESTS "Build the tests (requires GoogleTest)" ON MAINSTAY_TOOLS OFF)
 option(Boost_USE_STATIC_LIBS "Link Boost.JSON statically" ON)
 option(MAINSTAY_FUZZERS "Build the fuzzers, and count edges in all libraries (Clang only)" OFF)
-option(MAINSTAY_PLANTED_FAULTS "Compile in deliberate bugs to check that the simulator finds them" OFF)
-option(MAINSTAY_FAILPOINTS "Compile in the failpoints, with which tests can crash or delay the server" OFF)
+option(MAINSTAY_FAILPOINTS "Compile in the failpoints and the planted faults, with which tests can break the server" OFF)
 option(MAINSTAY_COVERAGE "Record which lines the tests execute (Clang only)" OFF)
 # Parsing headers takes most of the compile time, so each target is compiled as one translation unit.
 # File-local names must therefore be unique within their directory. For clangd, configure with

@@ -316,11 +316,11 @@ Message Core::Make(MessageType type, MemberId to) const {
 }
 
 void Core::SendAfterPersist(Message message) {
-  if ((MS_FAULT(kAckBeforeDurable) && message.type == MessageType::kAppResp) ||
-      (MS_FAULT(kVoteBeforeDurable) && message.type == MessageType::kVoteResp &&
-       message.to != options_.id)) {
-    return Send(std::move(message));
-  }
+  MS_PLANT_IF(kAckBeforeDurable, message.type == MessageType::kAppResp,
+              return Send(std::move(message)));
+  MS_PLANT_IF(kVoteBeforeDurable,
+              message.type == MessageType::kVoteResp && message.to != options_.id,
+              return Send(std::move(message)));
   if (after_persist_.empty() || !Absorb(after_persist_.back(), message)) {
     after_persist_.push_back(std::move(message));
   }

@@ -132,8 +132,8 @@ void Core::HandleVoteRequest(const Message& message) {
   // entries.
   const bool yields = OwnDirectory().standing == Standing::kRecovering && IsOneOfTwoVoters() &&
                       IsVoter(message.from) && message.index >= log_.committed();
-  const bool up_to_date =
-      log_.IsUpToDate({message.log_term, message.index}) || yields || MS_FAULT(kIgnoreUpToDate);
+  bool up_to_date = log_.IsUpToDate({message.log_term, message.index}) || yields;
+  MS_PLANT(kIgnoreUpToDate, up_to_date = true);
   if (!free_to_vote || !up_to_date || !MayVoteFor(message)) {
     response.reject = true;
     Send(std::move(response));

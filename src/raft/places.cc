@@ -101,7 +101,8 @@ bool Core::IsOneOfTwoVoters() const {
 }
 
 bool Core::Counts(MemberId id, const Directory& directory) const {
-  return HoldsPlace(id, directory) || IsOneOfTwoVoters() || MS_FAULT(kCountAnyDirectory);
+  MS_PLANT(kCountAnyDirectory, return true);
+  return HoldsPlace(id, directory) || IsOneOfTwoVoters();
 }
 
 bool Core::MaySucceed(MemberId id) const {
@@ -140,9 +141,10 @@ bool Core::MayVoteFor(const Message& request) const {
   if (request.directory.id == 0) {
     return !recovering_;
   }
+  MS_PLANT(kCountAnyDirectory, return true);
   // An emptied candidate may not know of its loss. A placed one may know a newer configuration.
   return HoldsPlace(request.from, request.directory) ||
-         request.directory.standing == Standing::kPlaced || MS_FAULT(kCountAnyDirectory);
+         request.directory.standing == Standing::kPlaced;
 }
 
 void Core::MaybeFinishRecovery() {

@@ -30,11 +30,14 @@ void Core::FlushReads() {
 void Core::StartLeaderRound() {
   // Wait until an entry of the current term is committed. Until then, this leader's commit index
   // may be lower than that of an earlier leader, and a read could miss acknowledged writes.
-  if (!CommittedInOwnTerm() && !MS_FAULT(kReadOldTerm)) {
+  bool knows_commit_index = CommittedInOwnTerm();
+  MS_PLANT(kReadOldTerm, knows_commit_index = true);
+  if (!knows_commit_index) {
     return;
   }
   reads_.Start(log_.committed());
-  if (IsOnlyVoter() || MS_FAULT(kReadWithoutQuorum)) {
+  MS_PLANT(kReadWithoutQuorum, return FinishRound());
+  if (IsOnlyVoter()) {
     FinishRound();
   } else {
     BroadcastHeartbeat();

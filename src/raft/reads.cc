@@ -33,7 +33,8 @@ void ReadRounds::Start(Index index) {
 }
 
 void ReadRounds::NextId() {
-  last_id_ = MS_FAULT(kReuseReadId) ? 1 : last_id_ + 1;
+  ++last_id_;
+  MS_PLANT(kReuseReadId, last_id_ = 1);
   age_ticks_ = 0;
 }
 

@@ -170,9 +170,8 @@ void Core::AppendOwn(std::vector<Entry>&& entries) {
     entry.term = term_;
   }
   log_.Append(std::move(entries));
-  if (MS_FAULT(kCountOwnEarly) && FindProgress(options_.id)->MaybeUpdate(log_.last_index())) {
-    MaybeCommit();
-  }
+  MS_PLANT(kCountOwnEarly, FindProgress(options_.id)->MaybeUpdate(log_.last_index()));
+  MS_PLANT(kCountOwnEarly, MaybeCommit());
   ScheduleSends(PendingSend::kIfNews);
 }
 
@@ -389,10 +388,15 @@ void Core::HandleHeartbeatResponse(const Message& message) {
 
 void Core::MaybeCommit() {
   const Index quorum = MajorityIndex(config_.voters, [this](MemberId id) { return FindMatch(id); });
+  if (quorum <= log_.committed()) {
+    return;
+  }
   // Commit by counting replicas only for an entry of the current term. An entry from an earlier
   // term can still be overwritten even if a majority stores it. Such entries become committed
   // indirectly, together with a later entry (Raft paper 5.4.2 and figure 8).
-  if (quorum > log_.committed() && (log_.TermAt(quorum) == term_ || MS_FAULT(kCommitOldTerm))) {
+  bool in_own_term = log_.TermAt(quorum) == term_;
+  MS_PLANT(kCommitOldTerm, in_own_term = true);
+  if (in_own_term) {
     log_.CommitTo(quorum);
     ScheduleSends(PendingSend::kIfNews);
   }

@@ -1,5 +1,5 @@
 // The command-line flags with which the simulators switch on a planted fault. Only a build with
-// MAINSTAY_PLANTED_FAULTS has these flags. See base/common/fault_injection.h.
+// MAINSTAY_FAILPOINTS has these flags. See base/common/fault_injection.h.
 #pragma once
 
 #include <cstdio>
@@ -15,35 +15,23 @@ namespace mainstay::sim {
 // NAME. Returns an empty string if the flag is absent. Exits the process after `--list-planted`,
 // which prints all faults, and exits with status 2 if NAME is unknown.
 inline std::string ConsumePlantFlag([[maybe_unused]] int* argc, [[maybe_unused]] char*** argv) {
-#ifdef MAINSTAY_PLANTED_FAULTS
-  struct Named {
-    Planted fault;
-    const char* name;
-    const char* what;
-  };
-  static constexpr Named kFaults[] = {
-#define MS_PLANTED_NAME(name, what) {Planted::name, &#name[1], what},
-      MS_PLANTED_FAULTS(MS_PLANTED_NAME)
-#undef MS_PLANTED_NAME
-  };
+#ifdef MAINSTAY_FAILPOINTS
   const std::string_view flag = *argc > 1 ? (*argv)[1] : "";
   if (flag == "--list-planted") {
-    for (const Named& named : kFaults) {
-      std::printf("%s\t%s\n", named.name, named.what);
+    for (const PlantedFault& fault : kPlantedFaults) {
+      std::printf("%s\t%s\n", fault.name, fault.description);
     }
     std::exit(0);
   }
   if (flag == "--plant" && *argc > 2) {
-    for (const Named& named : kFaults) {
-      if (std::string_view(named.name) == (*argv)[2]) {
-        planted = named.fault;
-        *argc -= 2;
-        *argv += 2;
-        return named.name;
-      }
+    const std::string name = (*argv)[2];
+    if (!Plant(name)) {
+      std::fputs("unknown planted fault; run --list-planted to list them\n", stderr);
+      std::exit(2);
     }
-    std::fputs("unknown planted fault; run --list-planted to list them\n", stderr);
-    std::exit(2);
+    *argc -= 2;
+    *argv += 2;
+    return name;
   }
 #endif
   return "";

@@ -7,9 +7,6 @@ if(NOT CMAKE_BUILD_TYPE STREQUAL "Debug" OR MAINSTAY_SANITIZER OR MAINSTAY_COVER
 endif()
 # Keep the path of the checkout out of the object files, so that several checkouts can share a ccache.
 add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=)
-if(MAINSTAY_PLANTED_FAULTS)
-  add_compile_definitions(MAINSTAY_PLANTED_FAULTS)
-endif()
 if(MAINSTAY_FAILPOINTS)
   add_compile_definitions(MAINSTAY_FAILPOINTS)
 endif()

@@ -12,7 +12,7 @@
 #include "api/etcd/txn_response.h"
 #include "api/rpc/handler_util.h"
 #include "api/rpc/service_builder.h"
-#include "base/common/failpoint.h"
+#include "base/common/fault_injection.h"
 #include "store/mvcc/txn_work.h"
 
 namespace mainstay::api::kv {
@@ -151,7 +151,8 @@ void RespondToEmptyTxn(const CallPtr& call, mvcc::TxnResult& result) {
 template <class Open, class Send>
 void RespondWithDeferred(
     const CallPtr& call, size_t memory, int64_t visited_bytes, Open open, Send send) {
-  if (!MS_FAILPOINT_ENABLED(plantedFreeOperations) && !call->Reserve(memory)) {
+  MS_PLANT(kFreeOperations, memory = 0);
+  if (!call->Reserve(memory)) {
     return;
   }
   const auto status = std::make_shared<mainstay::Status>();
@@ -286,7 +287,8 @@ void Txn(const CallPtr& call, Buffer request) {
   if (const Error error = mvcc::CheckTxn(txn->request, ops_max); error != Error::kOk) {
     return FinishError(call, error);
   }
-  const size_t ops = MS_FAILPOINT_ENABLED(plantedFreeOperations) ? 0 : mvcc::CountOps(txn->request);
+  size_t ops = mvcc::CountOps(txn->request);
+  MS_PLANT(kFreeOperations, ops = 0);
   if (ops > std::max(kTxnTotalOpsMax, 3 * std::min<size_t>(ops_max, UINT32_MAX))) {
     return FinishError(call, Error::kTooManyOps);
   }

@@ -9,6 +9,7 @@
 #include "api/etcd/response_streamer.h"
 #include "api/rpc/handler_util.h"
 #include "base/common/failpoint.h"
+#include "base/common/fault_injection.h"
 #include "base/env/this_thread.h"
 
 namespace mainstay::api::kv {
@@ -335,8 +336,8 @@ void Range(const CallPtr& call, Buffer request) {
   if (const Error error = mvcc::CheckRange(range); error != Error::kOk) {
     return FinishError(call, error);
   }
-  // The failpoint plants a stale read, to show that etcd's robustness suite detects one.
-  if (range.serializable || MS_FAILPOINT_RETURNS(plantedStaleRead)) {
+  MS_PLANT(kStaleRead, return Serve(call, std::move(request), range));
+  if (range.serializable) {
     return Serve(call, std::move(request), range);
   }
   AfterBarrier(call, [call, request, range] { Serve(call, request, range); });

@@ -118,9 +118,7 @@ StatusOr<bool> WalArchiver::ArchiveNextSegment(const LogHead& head,
     const LogPoint end = Advance(archived_.point, *entries);
     const bool at_head = end.index == head.point.index;
     const bool still_enabled = RedactEntries(*entries, archived_.auth_enabled);
-    if (MS_FAULT(kArchiveSkipsEntry) && entries->size() > 1) {
-      entries->front().data = Buffer();
-    }
+    MS_PLANT_IF(kArchiveSkipsEntry, entries->size() > 1, entries->front().data = Buffer());
     const bool auth_enabled = at_head ? head.auth_enabled : still_enabled;
     MS_RETURN_IF_ERROR(archive_.WriteSegment(
         {.label = {timeline_, end.index, head.time, at_head ? head.revision : 0, first},

@@ -205,26 +205,24 @@ bool IsEnabled(const Failpoint& failpoint) {
   return failpoint.enabled.load(std::memory_order_relaxed);
 }
 
-bool Reach(Failpoint& failpoint) {
+void Reach(Failpoint& failpoint) {
   if (!IsEnabled(failpoint)) {
-    return false;
+    return;
   }
   switch (const Action action = Registry::Get().NextAction(failpoint); action.kind) {
     case Action::Kind::kOff:
+    case Action::Kind::kReturn:  // It only matters to MS_FAILPOINT_ENABLED.
       break;
     case Action::Kind::kPrint:
       fmt::print("failpoint print: {}\n", failpoint.name);
       std::fflush(stdout);
       break;
-    case Action::Kind::kReturn:
-      return true;
     case Action::Kind::kSleep:
       std::this_thread::sleep_for(action.sleep);
       break;
     case Action::Kind::kPanic:
       Registry::Get().Panic(failpoint);
   }
-  return false;
 }
 
 std::vector<std::string> Names() {

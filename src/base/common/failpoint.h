@@ -26,8 +26,7 @@ class Failpoint;
 // Returns the failpoint called `name`, and creates it if necessary. It is never destroyed.
 Failpoint& Declare(std::string_view name);
 // Runs the action that is due at `failpoint`, if it is enabled. The action may end the process.
-// Returns true if the action was `return`.
-bool Reach(Failpoint& failpoint);
+void Reach(Failpoint& failpoint);
 // Returns whether `failpoint` is enabled. Runs no action.
 bool IsEnabled(const Failpoint& failpoint);
 
@@ -66,13 +65,10 @@ inline Failpoint* const declared = &Declare(name.text);
 }  // namespace mainstay::failpoint
 
 #define MS_FAILPOINT(name) ::mainstay::failpoint::Reach(*::mainstay::failpoint::declared<#name>)
-// Defines a failpoint as an expression, which is true if the action was `return`.
-#define MS_FAILPOINT_RETURNS(name) MS_FAILPOINT(name)
 // True while the failpoint is enabled.
 #define MS_FAILPOINT_ENABLED(name) \
   ::mainstay::failpoint::IsEnabled(*::mainstay::failpoint::declared<#name>)
 #else
 #define MS_FAILPOINT(name) static_cast<void>(0)
-#define MS_FAILPOINT_RETURNS(name) false
 #define MS_FAILPOINT_ENABLED(name) false
 #endif

@@ -1,15 +1,22 @@
-// Deliberate bugs for mutation testing. Each fault is a typical bug in a system like this one, and
-// the simulator must detect every one of them (see docs/internals/simulator.md).
+// Planted faults are deliberate bugs in the production code, for testing the tests. Each is a
+// typical bug in a system like this one, and some test must find it. See
+// docs/internals/simulator.md.
 //
-// MS_FAULT(name) is true while that fault is enabled. It is the constant `false` unless the build
-// defines MAINSTAY_PLANTED_FAULTS. For example:
+// A planted fault is a statement of its own, so that the code around it can be read without it:
 //
-//   if (!MS_FAULT(kSkipSync)) { ...sync... }
+//   bool in_own_term = log_.TermAt(quorum) == term_;
+//   MS_PLANT(kCommitOldTerm, in_own_term = true);
+//   if (in_own_term) { ...commit... }
+//
+// MS_PLANT(fault, statement) runs the statement while that fault is switched on.
+// MS_PLANT_IF(fault, condition, statement) also requires the condition. The statement may be a
+// `return` or a `break`. Both macros are empty unless the build defines MAINSTAY_FAILPOINTS.
 #pragma once
 
-#ifdef MAINSTAY_PLANTED_FAULTS
+#ifdef MAINSTAY_FAILPOINTS
 
 #include <cstdint>
+#include <string_view>
 
 // Expands FAULT(name, description) once for each fault.
 #define MS_PLANTED_FAULTS(FAULT)                                                             \
@@ -54,24 +61,58 @@
   FAULT(kIgnoreStampTerm, "a proposal is appended after the term of its stamp")              \
   FAULT(kReproposeEarly, "a proposal is repeated as soon as there is a new leader")          \
   FAULT(kReproposeAfterSnapshot, "a proposal is repeated although a snapshot may hold it")   \
-  FAULT(kSplitRevision, "a watch message ends in the middle of a revision")
+  FAULT(kSplitRevision, "a watch message ends in the middle of a revision")                  \
+  FAULT(kFreeOperations, "the operations of a transaction are not charged to its client")    \
+  FAULT(kLeaseScan, "a permission check reads all keys of a lease at once")                  \
+  FAULT(kWholeBatch, "a large delete is applied in a single step")                           \
+  FAULT(kStaleRead, "a linearizable read is served without asking the leader")
 
 namespace mainstay {
 
 enum class Planted : uint8_t {
   kNone,
-#define MS_PLANTED_NAME(name, what) name,
+#define MS_PLANTED_NAME(name, description) name,
   MS_PLANTED_FAULTS(MS_PLANTED_NAME)
 #undef MS_PLANTED_NAME
 };
 
-// The deliberate bug that is switched on, to test that the simulator detects it. The value is set
-// before a simulator run and does not change during the run.
+struct PlantedFault {
+  Planted fault;
+  const char* name;  // The enumerator without its prefix, such as "SkipSync".
+  const char* description;
+};
+
+inline constexpr PlantedFault kPlantedFaults[] = {
+#define MS_PLANTED_ROW(name, description) {Planted::name, &#name[1], description},
+    MS_PLANTED_FAULTS(MS_PLANTED_ROW)
+#undef MS_PLANTED_ROW
+};
+
+// The fault that is switched on. Only Plant() sets it.
 inline Planted planted = Planted::kNone;
+
+// Switches on the fault called `name`. Returns false if there is no such fault.
+// Call it before any thread can reach a planted fault.
+inline bool Plant(std::string_view name) {
+  for (const PlantedFault& known : kPlantedFaults) {
+    if (name == known.name) {
+      planted = known.fault;
+      return true;
+    }
+  }
+  return false;
+}
 
 }  // namespace mainstay
 
-#define MS_FAULT(fault) (::mainstay::planted == ::mainstay::Planted::fault)
+// The `else` consumes the caller's semicolon. The usual `do { } while (false)` would catch a `break`.
+#define MS_PLANT_IF(fault, condition, statement)                          \
+  if (::mainstay::planted == ::mainstay::Planted::fault && (condition)) { \
+    statement;                                                            \
+  } else                                                                  \
+    static_cast<void>(0)
 #else
-#define MS_FAULT(fault) false
+#define MS_PLANT_IF(fault, condition, statement) static_cast<void>(0)
 #endif
+
+#define MS_PLANT(fault, statement) MS_PLANT_IF(fault, true, statement)

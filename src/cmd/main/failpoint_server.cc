@@ -9,6 +9,7 @@
 
 #include "api/http/exchange.h"
 #include "base/common/failpoint.h"
+#include "base/common/fault_injection.h"
 #include "base/common/http_status.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
@@ -119,6 +120,13 @@ class FailpointHandler : public net::Handler {
 }  // namespace
 
 StatusOr<std::shared_ptr<net::Server>> StartFailpoints() {
+  const std::string fault = EnvironmentValue("PLANTED_FAULT");
+  if (!fault.empty() && !Plant(fault)) {
+    return InvalidArgument(
+        fmt::format("PLANTED_FAULT names the unknown fault '{}'; `mainstay_sim --list-planted` "
+                    "lists the faults",
+                    fault));
+  }
   // Ignore unknown names, as gofail does. A test for etcd may name a failpoint that Mainstay lacks.
   MS_RETURN_IF_ERROR(
       EnableFailpoints(EnvironmentValue("GOFAIL_FAILPOINTS"), /*ignore_unknown=*/true));

@@ -12,9 +12,9 @@ class Server;
 
 namespace mainstay::cmd::main {
 
-// Enables the failpoints in GOFAIL_FAILPOINTS, and starts an HTTP server on the address in
-// GOFAIL_HTTP. Returns that server, or null if the variable is not set. Fails if a variable is
-// malformed or the address cannot be bound.
+// Switches on the planted fault in PLANTED_FAULT and the failpoints in GOFAIL_FAILPOINTS, and starts
+// an HTTP server on the address in GOFAIL_HTTP. Returns that server, or null if that variable is not
+// set. Fails if a variable is malformed or the address cannot be bound.
 StatusOr<std::shared_ptr<net::Server>> StartFailpoints();
 
 }  // namespace mainstay::cmd::main

@@ -41,9 +41,8 @@ ReservePart::Levels ReservePart::HashLevels(std::string_view key) {
 }
 
 int64_t ReservePart::RoomFor(std::string_view key, int64_t size) const {
-  if (MS_FAULT(kReservePerKey)) {
-    return size - history_.Of(absl::HashOf(key)) - growth_.Of(absl::HashOf(key));
-  }
+  MS_PLANT(kReservePerKey,
+           return size - history_.Of(absl::HashOf(key)) - growth_.Of(absl::HashOf(key)));
   int64_t room = size - history_.total - growth_.total;
   for (const size_t level : HashLevels(key)) {
     room -= (history_.Of(level) + growth_.Of(level)) / kTakenToSparedRatio;

@@ -142,7 +142,9 @@ void Applier::HandleItem(ApplyItem&& item) {
 }
 
 void Applier::HandleReads(std::unique_ptr<ReadBatch> reads) {
-  if (reads->index <= last_.index || MS_FAULT(kReadBeforeApply)) {
+  bool is_applied = reads->index <= last_.index;
+  MS_PLANT(kReadBeforeApply, is_applied = true);
+  if (is_applied) {
     std::move(reads->reads.begin(), reads->reads.end(), std::back_inserter(reads_ready_));
   } else {
     reads_waiting_.emplace(reads->index.value(), std::move(reads->reads));
@@ -258,9 +260,10 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     }
   }
   const auto took = c_.clock.Now() - start;
+  bool needs_alarm = effects.over_quota && p_.space.quota_raises_alarm();
+  MS_PLANT(kStoreFullAlarm, needs_alarm = effects.over_quota);
   // A member that is catching up can be behind with its compactions, and only seems to be full.
-  if (effects.over_quota && (p_.space.quota_raises_alarm() || MS_FAULT(kStoreFullAlarm)) &&
-      !compacting_) {
+  if (needs_alarm && !compacting_) {
     // etcd also reports kNoSpace here, which hides from the client that its write was applied.
     listener_.OnOverQuota();
   }
@@ -408,8 +411,9 @@ void Applier::Publish() {
 void Applier::PublishProgress() {
   c_.shared.store_used_bytes.store(p_.state.store.published_logical_bytes());
   p_.space.Measure(p_.state.store, p_.state.lessor.size(), p_.state.users.stored_bytes());
-  c_.shared.revision.store(p_.state.store.revision() + (MS_FAULT(kEarlyRevision) ? 1 : 0),
-                           std::memory_order_release);
+  int64_t revision = p_.state.store.revision();
+  MS_PLANT(kEarlyRevision, ++revision);
+  c_.shared.revision.store(revision, std::memory_order_release);
   if (c_.shared.applied_term.load() != last_.term.value()) {
     c_.shared.applied_term.store(last_.term.value(), std::memory_order_release);
     // Wake the timer thread, which decides the cluster version on a leader. A new leader postpones

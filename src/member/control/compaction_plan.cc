@@ -93,8 +93,8 @@ StatusOr<CompactionPlan> PlanCompaction(const CompactionInput& input, FindCompac
       fill.HistoryMatters(input.history_bytes)) {
     const int64_t wanted =
         std::min(PercentOf(fill.limit, kFreedPercent), (fill.free() + input.history_bytes) / 2);
-    const int64_t needed =
-        (std::max(wanted, demand.free_bytes) - fill.free()) * (MS_FAULT(kCompactTooMuch) ? 3 : 1);
+    int64_t needed = std::max(wanted, demand.free_bytes) - fill.free();
+    MS_PLANT(kCompactTooMuch, needed *= 3);
     MS_ASSIGN_OR_RETURN(const Compaction found, find(needed, input.revision_max));
     plan.frees_too_little =
         found.bytes < std::min(needed, PercentOf(fill.limit, 1)) || fill.free() + found.bytes <= 0;

@@ -118,8 +118,8 @@ int64_t ComparableRevision(const mvcc::ReadView::KvHash& own) {
 }
 
 transport::Call HashRequest(int64_t revision) {
-  const int64_t asked = revision - (MS_FAULT(kHashOtherRevision) ? 1 : 0);
-  return CallOf(transport::kHashKvRoute, JsonObject().Add("revision", asked).Finish());
+  MS_PLANT(kHashOtherRevision, --revision);
+  return CallOf(transport::kHashKvRoute, JsonObject().Add("revision", revision).Finish());
 }
 
 Pending<MemberResponses> CorruptionMonitor::AskPeers(const mvcc::ReadView::KvHash& own,

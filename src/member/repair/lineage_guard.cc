@@ -538,9 +538,7 @@ Status LineageGuard::AdmitLocked(MemberId id, std::string_view claim) {
 }
 
 Status LineageGuard::Judge(MemberId id, Peer& peer) {
-  if (MS_FAULT(kAdmitAnyLineage)) {
-    return absl::OkStatus();
-  }
+  MS_PLANT(kAdmitAnyLineage, return absl::OkStatus());
   const bool replaying = IsReplaying();  // This must be read before OwnClaim() reads it.
   const LineageClaim own = OwnClaim(id);
   const uint64_t their_id = peer.claim ? peer.claim->lineage.id : 0;

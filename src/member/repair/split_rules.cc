@@ -131,8 +131,8 @@ const membership::Member* PlaceOf(const membership::Member& self,
 }
 
 bool HasMoved(const membership::Member& self, const membership::Member& place) {
-  return std::ranges::find_first_of(place.peer_urls, self.peer_urls) == place.peer_urls.end() &&
-         !MS_FAULT(kTakeMovedPlace);
+  MS_PLANT(kTakeMovedPlace, return false);
+  return std::ranges::find_first_of(place.peer_urls, self.peer_urls) == place.peer_urls.end();
 }
 
 std::vector<std::string> RejoinUrls(const OwnSide& own, const Rival& rival) {
@@ -157,15 +157,18 @@ Ruling RuleOn(const OwnSide& own, const Rival& rival) {
   if (!rival.has_quorum) {
     return Ruling::kContinue;
   }
-  if (!MS_FAULT(kRestoreStopsQuorum)) {
-    if (own.position == Position::kRestored && !own.lineage.despite_quorum && place != nullptr &&
-        !place->client_urls.empty()) {
-      return Ruling::kStopRestored;
-    }
-    if (rival.outlived && IsRecovery(rival.lineage) && Succeeds(rival.lineage, own.lineage) &&
-        !rival.lineage.despite_quorum) {
-      return Ruling::kContinue;
-    }
+  const bool has_served_in_rival = place != nullptr && !place->client_urls.empty();
+  bool yields_to_quorum =
+      own.position == Position::kRestored && !own.lineage.despite_quorum && has_served_in_rival;
+  MS_PLANT(kRestoreStopsQuorum, yields_to_quorum = false);
+  if (yields_to_quorum) {
+    return Ruling::kStopRestored;
+  }
+  const bool rival_is_recovery = IsRecovery(rival.lineage) && Succeeds(rival.lineage, own.lineage);
+  bool rival_must_yield = rival.outlived && rival_is_recovery && !rival.lineage.despite_quorum;
+  MS_PLANT(kRestoreStopsQuorum, rival_must_yield = false);
+  if (rival_must_yield) {
+    return Ruling::kContinue;
   }
   if (rival.cluster_id != own.cluster.cluster_id) {
     return RuleOnOtherClusterId(own, rival, place);

@@ -90,9 +90,11 @@ bool Survey::ReadsAt(const std::vector<std::string>& urls) const {
 
 // A linearizable read on one server proves a quorum, whichever other servers this member can reach.
 bool Survey::HasWorkingLeader(const Rival& rival) {
+  MS_PLANT(kQuorumNeedsAllLinks, return false);
   // Without a leader the request times out, which must not delay the first start of a cluster.
-  if (std::ranges::all_of(rival.members, [](const auto& m) { return m.client_urls.empty(); }) ||
-      MS_FAULT(kQuorumNeedsAllLinks) || !ReadsAt({rival.url})) {
+  const bool has_never_served =
+      std::ranges::all_of(rival.members, [](const auto& m) { return m.client_urls.empty(); });
+  if (has_never_served || !ReadsAt({rival.url})) {
     return false;
   }
   // The server may have been catching up. Only a report from after the read is current.

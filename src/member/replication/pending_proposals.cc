@@ -207,9 +207,7 @@ void PendingProposals::OnNewLeader(MonoTime now) {
     return stamps_.OnReconnected();
   }
   unsettled_leader_since_ = now;
-  if (MS_FAULT(kReproposeEarly)) {
-    ProposeLostAgain(c_.core.term());
-  }
+  MS_PLANT(kReproposeEarly, ProposeLostAgain(c_.core.term()));
   if (!stamps_.awaits_proof()) {
     scheduler_.Abandon(kNever);
   }

@@ -163,8 +163,9 @@ void StampSender::OnProbeResult(const raft::ReadResult& result) {
 }
 
 void StampSender::OnEntriesSkipped(Term term) {
+  MS_PLANT(kReproposeAfterSnapshot, return);
   for (Stamped& stamped : stamped_) {
-    stamped.obscured |= stamped.term <= term && !MS_FAULT(kReproposeAfterSnapshot);
+    stamped.obscured |= stamped.term <= term;
   }
 }
 
@@ -193,10 +194,13 @@ bool StampReceiver::Admit(raft::Message& batch, const MessageExtension& stamp) {
     return true;
   }
   if (c_.core.role() == raft::Role::kLeader && c_.core.term() == batch.term) {
-    return (stamp.session() != 0 && Record(batch.from, stamp)) || MS_FAULT(kAppendDuplicate);
+    const bool is_first_copy = stamp.session() != 0 && Record(batch.from, stamp);
+    MS_PLANT(kAppendDuplicate, return true);
+    return is_first_copy;
   }
   batch.term = Term(0);
-  return MS_FAULT(kIgnoreStampTerm);
+  MS_PLANT(kIgnoreStampTerm, return true);
+  return false;
 }
 
 bool StampReceiver::Record(MemberId from, const MessageExtension& stamp) {

@@ -3,7 +3,7 @@
 #include <memory>
 #include <set>
 
-#include "base/common/failpoint.h"
+#include "base/common/fault_injection.h"
 #include "store/mvcc/store.h"
 
 namespace mainstay::member {
@@ -19,7 +19,8 @@ Error Authorizer::CheckLease(const auth::View& view,
   if (view.MayManage(who.username) == Error::kOk) {
     return Error::kOk;
   }
-  const size_t bytes_max = MS_FAILPOINT_ENABLED(plantedLeaseScan) ? SIZE_MAX : 1;
+  size_t bytes_max = 1;  // Each step reads one key.
+  MS_PLANT(kLeaseScan, bytes_max = SIZE_MAX);
   std::string_view from;
   do {
     const std::vector<std::string> keys = store_.KeysOfLease(lease, from, bytes_max);

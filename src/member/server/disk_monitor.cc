@@ -144,8 +144,10 @@ bool DiskMonitor::MayKeepReadings(MonoTime now) const {
 }
 
 Status DiskMonitor::Measure(MonoTime now) {
-  if (MS_FAULT(kIgnoreDisk) || (FreeBytesOf(c_.files, c_.member_dir) == kUnlimitedDisk &&
-                                FreeBytesOf(c_.files, wal_dir_) == kUnlimitedDisk)) {
+  bool is_unlimited = FreeBytesOf(c_.files, c_.member_dir) == kUnlimitedDisk &&
+                      FreeBytesOf(c_.files, wal_dir_) == kUnlimitedDisk;
+  MS_PLANT(kIgnoreDisk, is_unlimited = true);
+  if (is_unlimited) {
     disk_.plan.Set({});
     return absl::OkStatus();
   }

@@ -170,7 +170,9 @@ bool Housekeeper::RunOnce() {
     DecideVersion(now);
   }
   if (Due(&next_lease_round_, lease::kExpiryRound, now)) {
-    if (IsActiveLeader(now) || MS_FAULT(kRevokeUnfenced)) {
+    bool may_expire_leases = IsActiveLeader(now);
+    MS_PLANT(kRevokeUnfenced, may_expire_leases = true);
+    if (may_expire_leases) {
       lessor_.QueueExpired(now);
     }
     RevokeExpiredLeases(now);
@@ -272,8 +274,10 @@ void Housekeeper::RevokeExpiredLeases(MonoTime now) {
     revocations_.Add(store_.UsageOfLease(*id).keys);
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id->value());
-    consensus_.ProposeOwn(RequestKind::kLeaseRevoke, wire::Serialize(request),
-                          MS_FAULT(kRevokeUnfenced) ? Term(0) : *term, Responder::Calling(done));
+    Term only_in_term = *term;
+    MS_PLANT(kRevokeUnfenced, only_in_term = Term(0));
+    consensus_.ProposeOwn(RequestKind::kLeaseRevoke, wire::Serialize(request), only_in_term,
+                          Responder::Calling(done));
   }
 }
 

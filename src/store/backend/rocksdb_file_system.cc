@@ -225,7 +225,9 @@ class RocksDbFileSystem : public rocksdb::FileSystemWrapper {
                            IODebugContext*) override {
     // RocksDB truncates an existing file of this name.
     MS_CHECK_MSG(IsDisposableByRocksDb(path), path);
-    if (path.ends_with(".sst") && !MS_FAULT(kSkipValueSync)) {
+    bool refers_to_values = path.ends_with(".sst");
+    MS_PLANT(kSkipValueSync, refers_to_values = false);
+    if (refers_to_values) {
       if (const Status synced = sync_values_(); !synced.ok()) {
         return ToIoStatus(synced);
       }

@@ -266,9 +266,7 @@ StatusOr<std::vector<Extent>> FindLiveExtents(const GarbageCollectionJob& job,
   }
   MS_RETURN_IF_ERROR(CheckNoLiveRecordIsDropped(job, entries, group, live));
   // The planted fault comes after the check, so that a test has to notice the lost value.
-  if (MS_FAULT(kCollectLiveValue) && live.size() > 1) {
-    live.pop_back();
-  }
+  MS_PLANT_IF(kCollectLiveValue, live.size() > 1, live.pop_back());
   return live;
 }
 

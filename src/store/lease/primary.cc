@@ -91,9 +91,9 @@ void Lessor::Promote(Term term, Time extend, Time now) {
     }
     lease.renewed = false;
     lease.restarted = true;
-    deadlines.emplace_back(
-        MS_FAULT(kNoExtension) ? now + std::chrono::seconds(1) : After(now + extend, ttl),
-        LeaseId(id));
+    Time deadline = After(now + extend, ttl);
+    MS_PLANT(kNoExtension, deadline = now + std::chrono::seconds(1));
+    deadlines.emplace_back(deadline, LeaseId(id));
   }
   std::sort(deadlines.begin(), deadlines.end());
   Spread(&deadlines, kRestartedExpiriesPerSecond);
@@ -244,7 +244,9 @@ RenewResult Lessor::Renew(LeaseId id, Time now, uint64_t cleared_round) {
   }
   state_->DiscountPause(now);
   // The caller may have read `now` before another thread found the lease expired at `ran_at`.
-  if (lease->deadline <= state_->ran_at && !MS_FAULT(kRenewExpired)) {
+  bool has_expired = lease->deadline <= state_->ran_at;
+  MS_PLANT(kRenewExpired, has_expired = false);
+  if (has_expired) {
     return {Outcome::kExpiredWaiting, 0};
   }
   // A renewal never moves the deadline earlier. The deadline can be more than one TTL away, because

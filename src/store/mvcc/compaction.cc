@@ -74,8 +74,10 @@ std::optional<Revision> Store::Impl::CompactKey(std::string_view key,
   // at or before `at`, unless that version is a tombstone from before `at`.
   VersionCursor first = position.record != nullptr ? position.record->At(at) : VersionCursor();
   std::optional<Revision> kept;
-  if (first && !MS_FAULT(kLoseBoundary) &&
-      (!first->tombstone || (first->mod == at && !MS_FAULT(kLoseTombstone)))) {
+  bool keeps_newest = first && (!first->tombstone || first->mod == at);
+  MS_PLANT(kLoseBoundary, keeps_newest = false);
+  MS_PLANT(kLoseTombstone, keeps_newest = first && !first->tombstone);
+  if (keeps_newest) {
     kept = first->revision();
     first.Next();
   }

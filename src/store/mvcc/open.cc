@@ -52,6 +52,17 @@ Status AddCheckpointId(backend::Backend& backend, uint64_t id) {
   return backend.PutLocalEntry(kCheckpointIdsKey, ids + before.substr(0, sizeof id));
 }
 
+// Calls AddCheckpointId(), and then flushes the backend.
+Status AddCheckpointIdDurably(backend::Backend& backend, uint64_t id) {
+  const Index covered = backend.applied().index;
+  MS_RETURN_IF_ERROR(AddCheckpointId(backend, id));
+  MS_PLANT(kCheckpointAhead, return absl::OkStatus());
+  MS_RETURN_IF_ERROR(backend.Flush());
+  // The old checkpoint may be replaced only by one that startup can use after a crash.
+  MS_CHECK_GE(backend.flushed_applied_index(), covered);
+  return absl::OkStatus();
+}
+
 StatusOr<LoadedIndex> ReadOwnCheckpoint(const backend::Backend& backend, const IndexFile& file) {
   MS_ASSIGN_OR_RETURN(const std::string ids, ReadCheckpointIds(backend));
   StatusOr<LoadedIndex> loaded = FailedPrecondition("this store did not write it");
@@ -83,8 +94,9 @@ Status ReplaceIndexFile(const Shared& shared, Random& random, const StateSource&
   const std::string unfinished = path + ".tmp";
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
                       files.Open(unfinished, OpenMode::kCreateOrOpen));
+  uint64_t id = random.Next64();
   // The planted fault disables all three defenses: the ID, the flush and the check at startup.
-  const uint64_t id = MS_FAULT(kCheckpointAhead) ? 1 : random.Next64();
+  MS_PLANT(kCheckpointAhead, id = 1);
   Status written = [&] {
     MS_RETURN_IF_ERROR(file->Truncate(0));
     MS_RETURN_IF_ERROR(WriteIndex(*file, id, [&] {
@@ -92,13 +104,7 @@ Status ReplaceIndexFile(const Shared& shared, Random& random, const StateSource&
       return room.ok() ? newest() : room;
     }));
     MS_RETURN_IF_ERROR(file->DataSync());
-    const Index covered = shared.backend.applied().index;
-    MS_RETURN_IF_ERROR(AddCheckpointId(shared.backend, id));
-    if (!MS_FAULT(kCheckpointAhead)) {
-      MS_RETURN_IF_ERROR(shared.backend.Flush());
-      // The old checkpoint may be replaced only by one that startup can use after a crash.
-      MS_CHECK_GE(shared.backend.flushed_applied_index(), covered);
-    }
+    MS_RETURN_IF_ERROR(AddCheckpointIdDurably(shared.backend, id));
     // Keep the old checkpoint file open while the rename replaces it. Otherwise the kernel would
     // free all of the file's disk blocks at once, which can stall WAL syncs. When `last` is closed,
     // our File class frees the blocks gradually on a background thread instead.
@@ -176,9 +182,10 @@ Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
   MS_ASSIGN_OR_RETURN(const LoadedIndex loaded,
                       ReadOwnCheckpoint(backend, options.index_checkpoint));
   const CheckpointPosition& position = loaded.position;
-  const bool ahead =
+  bool ahead =
       position.records_end > totals.next_address || position.removals_to > totals.next_removal;
-  if ((ahead && !MS_FAULT(kCheckpointAhead)) || position.removals_from < first_removal) {
+  MS_PLANT(kCheckpointAhead, ahead = false);
+  if (ahead || position.removals_from < first_removal) {
     Free(loaded);
     return FailedPrecondition("the store's entries do not continue from the checkpoint");
   }
@@ -186,9 +193,8 @@ Status Store::Impl::UseIndexCheckpoint(CheckpointPosition* from) {
   TreeCursor cursor(tree.root());
   for (cursor.Seek(""); cursor.Valid(); cursor.Next()) {
     const KeyRecord* const record = cursor.record();
-    if (!MS_FAULT(kForgetAttachment)) {
-      shared->leased_keys.Replace(nullptr, record);
-    }
+    shared->leased_keys.Replace(nullptr, record);
+    MS_PLANT(kForgetAttachment, shared->leased_keys.Replace(record, nullptr));
     ++totals.keys;
     totals.key_bytes += std::ssize(record->key());
     totals.history_memory += record->history_memory();

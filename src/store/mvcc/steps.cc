@@ -11,7 +11,7 @@
 //   the versions from there on, and the member applies the same Raft entries again.
 #include <utility>
 
-#include "base/common/failpoint.h"
+#include "base/common/fault_injection.h"
 #include "base/common/log.h"
 #include "store/mvcc/store_impl.h"
 
@@ -29,9 +29,11 @@ size_t BatchMemory(const backend::WriteBatch& batch) {
 }  // namespace
 
 void Store::Impl::EndStepIfDue(WriteContext& context) {
+  MS_PLANT(kWholeBatch, return);
   backend::WriteBatch& batch = context.batch;
-  if (BatchMemory(batch) < step_began_at + options.step_bytes || batch.records().empty() ||
-      !batch.status().ok() || !read_failure.ok() || MS_FAILPOINT_ENABLED(plantedWholeBatch)) {
+  const bool is_due =
+      BatchMemory(batch) >= step_began_at + options.step_bytes && !batch.records().empty();
+  if (!is_due || !batch.status().ok() || !read_failure.ok()) {
     return;
   }
   backend::WriteBatch versions, rest;

@@ -388,9 +388,7 @@ DeleteResult Store::DeleteRange(const DeleteRangeRequest& request, WriteContext&
 void Store::DeleteLeasedKeys(LeaseId lease, WriteContext& context) {
   Impl::Txn txn;
   while (const KeyRecord* record = impl_->shared->leased_keys.First(lease)) {
-    if (MS_FAULT(kLeaveLastKey) && UsageOfLease(lease).keys == 1) {
-      break;
-    }
+    MS_PLANT_IF(kLeaveLastKey, UsageOfLease(lease).keys == 1, break);
     ++impl_->counts.deletes;
     impl_->DeleteKey(&txn, record, context);
   }

@@ -87,8 +87,8 @@ bool Store::Impl::Holds(const Compare& compare) {
   if (holds.has_value()) {
     return *holds;
   }
-  return HoldsFor(compare,
-                  MS_FAULT(kGuardSeesDeleted) ? FindKey(tree.root(), compare.key) : nullptr);
+  MS_PLANT(kGuardSeesDeleted, return HoldsFor(compare, FindKey(tree.root(), compare.key)));
+  return HoldsFor(compare, nullptr);
 }
 
 bool Store::Impl::Evaluate(const TxnRequest& request, Path* path) {

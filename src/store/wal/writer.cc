@@ -34,6 +34,12 @@ std::string TempName(const std::string& dir, uint64_t sequence) {
   return fmt::format("{}/{}.tmp", dir, sequence % 2);
 }
 
+// Makes the rename of a new segment durable. Otherwise a crash could remove the whole segment.
+Status SyncRename(FileSystem& fs, const std::string& dir) {
+  MS_PLANT(kSkipDirSync, return absl::OkStatus());
+  return fs.SyncDir(dir);
+}
+
 }  // namespace
 
 Writer::Writer(FileSystem& fs, std::string dir, Metadata metadata, LogOptions options)
@@ -173,9 +179,7 @@ Status Writer::Start(uint64_t sequence, Index first, uint64_t written) {
         "wal: {}/{} exists already; does another member use this directory?", dir_, name));
   }
   MS_RETURN_IF_ERROR(fs_.Rename(file->path(), dir_ + "/" + name));
-  if (!MS_FAULT(kSkipDirSync)) {
-    MS_RETURN_IF_ERROR(fs_.SyncDir(dir_));
-  }
+  MS_RETURN_IF_ERROR(SyncRename(fs_, dir_));
   // Reopen the file under its new name, so that later error messages show the right path.
   MS_ASSIGN_OR_RETURN(file_, fs_.Open(dir_ + "/" + name, OpenMode::kReadWrite));
   segments_.push_back({sequence, first, name});
@@ -278,7 +282,9 @@ Status Writer::Sync() {
     return absl::OkStatus();
   }
   const auto began = std::chrono::steady_clock::now();
-  if (!options_.unsafe_no_fsync && !MS_FAULT(kSkipSync)) {
+  bool syncs = !options_.unsafe_no_fsync;
+  MS_PLANT(kSkipSync, syncs = false);
+  if (syncs) {
     if (Status s = file_->DataSync(); !s.ok()) {
       return Fail(std::move(s));
     }

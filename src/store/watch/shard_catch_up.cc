@@ -93,9 +93,7 @@ void Shard::Advance(Watcher& watcher, int64_t cursor) {
   MS_CHECK_GE(cursor, watcher.cursor);
   catch_up_.Remove(watcher);
   watcher.cursor = cursor;
-  if (MS_FAULT(kJoinLate) && cursor == seen_ + 1) {
-    ++watcher.cursor;
-  }
+  MS_PLANT_IF(kJoinLate, cursor == seen_ + 1, ++watcher.cursor);
   if (cursor > seen_) {
     MarkSynced(watcher);
   } else {
@@ -332,7 +330,9 @@ void Shard::SettleCaughtUp(Watcher& watcher) {
   const int64_t resume_at = std::exchange(watcher.resume_at, 0);
   const bool lacks_prev = std::exchange(watcher.lacks_prev, false);
   watcher.log_lacks_prev_at = lacks_prev ? resume_at : 0;
-  Advance(watcher, resume_at != 0 ? resume_at : chunk_->last + (MS_FAULT(kJoinEarly) ? 0 : 1));
+  int64_t after_chunk = chunk_->last + 1;
+  MS_PLANT(kJoinEarly, --after_chunk);
+  Advance(watcher, resume_at != 0 ? resume_at : after_chunk);
   if (lacks_prev && chunk_->from_history && !watcher.stream->credit.blocked()) {
     // Cancel the watcher, because it needs a prev_kv that even the MVCC store no longer has. A
     // compaction must have removed that value after the watcher was created. If the client watches
@@ -369,10 +369,9 @@ std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
   }
   int64_t covered = seen_;
   for (const int64_t id : stream.unsynced) {
-    if (!MS_FAULT(kProgressAhead)) {
-      covered = std::min(covered, stream.watchers.at(id)->cursor - 1);
-    }
+    covered = std::min(covered, stream.watchers.at(id)->cursor - 1);
   }
+  MS_PLANT(kProgressAhead, covered = seen_);
   if (!stream.future_starts.empty() && *stream.future_starts.rbegin() > covered) {
     return std::nullopt;
   }

@@ -106,9 +106,7 @@ void Shard::Offer(Watcher& watcher, const LoggedBatch& batch, uint32_t event) {
     watcher.lacks_prev = true;
     return;
   }
-  if (MS_FAULT(kSplitRevision) && !watcher.pending.empty()) {
-    FlushWatcher(watcher, batch.revision());
-  }
+  MS_PLANT_IF(kSplitRevision, !watcher.pending.empty(), FlushWatcher(watcher, batch.revision()));
   if (watcher.pending_bytes >= kMessageBytesMax && watcher.pending.back().batch != &batch) {
     FlushWatcher(watcher, batch.revision() - 1);
     if (watcher.resume_at != 0) {

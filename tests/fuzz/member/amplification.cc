@@ -8,7 +8,7 @@
 // - One step of the applier does work that its requests were not charged for. The puts have paid for
 //   deleting their keys.
 //
-// With the name of a planted fault, which is a failpoint, the search succeeds only if it finds something.
+// With the name of a planted fault, the search succeeds only if it finds something.
 // The environment variable FUZZ_LOG shows the member's log and the cost of each request.
 #include <cstdio>
 #include <cstdlib>
@@ -20,7 +20,7 @@
 #include "fmt/format.h"
 
 #include "base/common/coding.h"
-#include "base/common/failpoint.h"
+#include "base/common/fault_injection.h"
 #include "base/common/keys.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/mvcc/txn_work.h"
@@ -373,8 +373,7 @@ std::string RunSeed(uint64_t seed) {
 
 int main(int argc, char** argv) {
   const bool planted = argc == 4;
-  if ((argc != 3 && !planted) ||
-      (planted && !mainstay::failpoint::Enable(argv[3], "return").ok())) {
+  if ((argc != 3 && !planted) || (planted && !mainstay::Plant(argv[3]))) {
     fmt::print(stderr, "Usage: amplification FIRST_SEED SEEDS [PLANTED_FAULT]\n");
     return 2;
   }

@@ -13,7 +13,7 @@ class AbsentTest(FastTestCase):
     def test_the_binary_contains_neither_failpoints_nor_their_variables(self):
         self.assertEqual(
             re.findall(
-                b'GOFAIL_|raftBeforeSave|garbageCollection\0|failpoint panic',
+                b'GOFAIL_|PLANTED_FAULT|raftBeforeSave|garbageCollection\0|failpoint panic',
                 binary('mainstay').read_bytes(),
             ),
             [],

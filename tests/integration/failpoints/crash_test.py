@@ -335,15 +335,6 @@ class CrashTest(TestCase):
 
         self.crash_while_running(rig, names, watch)
 
-    @scenario('plantedStaleRead')
-    def test_range(self, names):
-        rig = self.started(1)
-
-        def read():
-            rig.victim.connect().request('POST', '/v3/kv/range', '{"key": "%s"}' % encode('key1'))
-
-        self.crash_while_running(rig, names, read)
-
     @scenario('beforeRangeStreamChunk')
     def test_range_stream(self, names):
         rig = self.started(1)

@@ -112,7 +112,7 @@ func faultName(fault failpoint.Failpoint) string {
 func staleReadScenario() scenarios.TestScenario {
 	s := faultScenario(failpoint.DelayPeerNetwork)
 	s.Name = "staleRead"
-	s.Cluster.EnvVars = map[string]string{"GOFAIL_FAILPOINTS": "plantedStaleRead=return"}
+	s.Cluster.EnvVars = map[string]string{"PLANTED_FAULT": "StaleRead"}
 	return s
 }
 
