@@ -1,3 +1,4 @@
+// admission.h lists all checks of a write, and gives the reasons for their order.
 #include "member/admission/admission.h"
 
 #include <algorithm>
@@ -45,16 +46,22 @@ Error AdmissionChecks::CheckServing() const {
 }
 
 bool AdmissionChecks::ExceedsEtcdQuota(RequestKind kind, std::string_view request) const {
+  // Without a stored alarm, SpaceGate enforces the quota instead. A shadow must not raise an alarm,
+  // which would stop the writes of the cluster that it only observes.
   if (!space_.quota_raises_alarm() || options_.shadow) {
     return false;
   }
-  // The applier updates the two numbers one after the other, so the difference can be negative.
+  // The tombstones that the last compaction had to keep (mvcc::Leftover) do not count. Otherwise a
+  // store could stay full after its keys were deleted and compacted. The applier updates the two
+  // numbers one after the other, so the difference can be negative.
   const int64_t used = shared_.store_used_bytes.load() - space_.sizes().leftover_bytes;
   return RequestOverQuota(options_.quota_bytes(), std::max<int64_t>(used, 0),
                           static_cast<uint32_t>(kind), request);
 }
 
 Error AdmissionChecks::CheckEntry(const Proposal& proposal, uint64_t id) const {
+  // A shadow must not change the cluster that it observes. It only publishes its name and client
+  // URLs, as every member does when it starts.
   if (options_.shadow && proposal.kind != RequestKind::kClusterMemberAttrSet) {
     return Error::kNotSupportedForLearner;
   }

@@ -1,30 +1,40 @@
-// This header lists the checks that a client's write meets, in their order.
+// This header lists the checks that a client's write meets, in their order. Every member must apply
+// a committed entry in the same way, whatever its flags, and even if it runs etcd. So a check that
+// depends on one member's settings or load must come before the proposal (decision D107).
 //
-// The event loop makes the checks that need the client's call, in etcd's order (api/rpc, api/etcd):
-//    1. The member is a ready voter with a sound store, and has a leader if the call requires one.
-//    2. The write fits the quota, if that raises a stored alarm as in etcd. It does so beside an etcd
-//       member, and if it is below 16 MiB. Otherwise kNoSpace.
+// The event loop makes the checks that need the client's call (api/rpc, api/etcd). They are in
+// etcd's order, so that a request with two faults gets the same error as from etcd:
+//    1. The member is a ready voter with a healthy store, and has a leader if the call requires
+//       one.
+//    2. The write fits the quota, if the quota works as in etcd, through a stored NOSPACE alarm. It
+//       does so while a member runs etcd, and if it is below 16 MiB. Otherwise kNoSpace.
 //    3. The request is valid, and a transaction is not too expensive and gets the memory for its
-//       operations.
+//       operations. One request could otherwise stall every member's applier.
 //    4. The member is not stalled (StallGuard). Otherwise it sends the client to another member.
-//    5. The client has logged in, and has the permission (Authorizer). A member that is about to deny
-//       either first catches up with the leader.
-// AdmissionChecks::Admit() then runs on the same thread. It repeats 1 and 2 for the writes that other
-// handlers make, such as those of locks:
-//    6. Every member can apply the entry, and it is within --max-request-bytes. A shadow refuses
-//       all writes here, including its own.
-//    7. The write fits its prefix quota (QuotaChecker, kPrefixQuota), or the budget for leases or for
-//       users (WriteExaminer, kNoSpace). Its keys are not too long for the memory.
+//    5. The client has logged in, and has the permission (Authorizer). A member that is about to
+//       deny either first catches up with the leader, because it may not have applied the login or
+//       the grant yet. This check precedes 7 to 9, so that a denied write cannot cause an emergency
+//       compaction.
+// AdmissionChecks::Admit() then runs on the same thread. It repeats 1 and 2 for the writes that
+// other handlers make, such as those of locks:
+//    6. The entry would crash no etcd member, and it is within --max-request-bytes. A shadow
+//       refuses all writes here, except for publishing its own attributes.
+//    7. The write fits its prefix quota (QuotaChecker, kPrefixQuota), or the budget for leases or
+//       for users (WriteExaminer, kNoSpace). Its keys are not too long for the memory.
 // In the next two checks, the raft thread can make a write wait. It refuses the write with
 // kTooManyRequests if the queues are full or after 5 seconds, or with kNoLeader without a leader:
-//    8. It is the turn of the write's connection, and the applier is not far behind (WriteScheduler).
-//    9. The store, and the disks and the memory of a quorum, have space (SpaceGate). The write waits
-//       if space is being freed. Otherwise kNoSpace.
+//    8. It is the turn of the write's connection, and the applier is not far behind
+//       (WriteScheduler). This keeps one client's flood from delaying all others.
+//    9. The store, and the disks and the memory of a quorum, have space (SpaceGate). The write
+//       waits if space is being freed. Otherwise kNoSpace.
 // The write is now admitted. It can wait until its deadline for the following (member/replication):
 //   10. There is a leader, which is not handing over, and has memory and disk space for the entry.
-// The applier makes the checks on which all members must agree (member/apply):
-//   11. No alarm forbids the write, the client still has the permission, and the lease or key that the
-//       write refers to exists. A write that expands in the store also waits for disk space.
+//       Raft would otherwise drop the proposal, and the client would wait until it times out.
+// The applier makes the checks on which all members must agree (member/apply). Their outcome
+// depends on the entries before the write, which are not known until it is committed:
+//   11. No alarm forbids the write, the client still has the permission, and the lease or key that
+//       the write refers to exists. A write that stores more than its own size also waits for disk
+//       space (ExpansionGuard).
 //
 // Threads     All methods of AdmissionChecks are thread-safe, and never read the disk.
 #pragma once
@@ -44,7 +54,8 @@ class AdmissionChecks {
                   WriteExaminer& examiner)
       : options_(options), shared_(shared), space_(space), examiner_(examiner) {}
 
-  // Makes the checks 1, 2, 6 and 7 on `write`, which holds the entry for `proposal`. Fills in its claim.
+  // Makes the checks 1, 2, 6 and 7 on `write`, which holds the entry for `proposal`, and returns
+  // the first error. Fills in `write.claim` for check 9.
   Admission Admit(const Proposal& proposal, PendingProposal& write);
 
   // Returns kStopped or kStoreFault if the member serves no requests, and otherwise kOk.

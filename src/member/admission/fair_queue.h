@@ -1,6 +1,11 @@
 // FairQueue orders the items of several flows so that every flow gets an equal share of the total
 // cost. A flow with little to send therefore never waits behind the backlog of another flow.
 //
+// The order comes from a virtual clock that counts cost instead of time. Each flow's first item is
+// due at the current virtual time plus its cost. The item that is due first leaves, and the clock
+// advances to that time. A flow that was idle starts from the current virtual time too. It has thus
+// saved no credit with which it could later hold up the others.
+//
 // Invariants  I1 The items of one flow leave in the order in which they arrived.
 // Threads     The class is not thread-safe.
 // Limits      The queue has no limit of its own.
@@ -70,8 +75,8 @@ class FairQueue {
     const auto at = flows_.find(flow);
     return at == flows_.end() ? 0 : at->second.size();
   }
-  // Returns the oldest item of the flow with the largest backlog, as estimated from the cost of that
-  // item. Visits every flow. REQUIRES: !empty().
+  // Returns the oldest item of the flow with the largest backlog, as estimated from the cost of
+  // that item. Visits every flow. REQUIRES: !empty().
   const T& OldestOfBusiest() const {
     const auto backlog = [this](const auto& turn) {
       const Flow& items = flows_.at(turn.second);

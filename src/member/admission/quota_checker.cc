@@ -1,3 +1,4 @@
+// quota_checker.h explains the unfinished writes, and states the invariants I1 and I2.
 #include "member/admission/quota_checker.h"
 
 #include <algorithm>
@@ -12,11 +13,17 @@
 namespace mainstay::member {
 namespace {
 
-// Writes with several puts may have this many unfinished keys. The write queue limits the others.
+// Bounds the memory of `unfinished_`, which transactions with many puts could otherwise exhaust. A
+// write with one put is exempt, because the write queue already limits the number of writes.
 constexpr size_t kUnfinishedKeysMax = 1 << 18;
-// A prefix that may be close to its quota can have this many unfinished keys.
+// Near a quota, each unfinished key of the prefix costs a lookup under the lock. Beyond this many
+// keys, the write is refused as overload, so that it does not hold up the other event loops.
 constexpr size_t kCountedKeysMax = 4096;
+// Bounds the memory of `oversized_`, because clients choose the prefixes that a wildcard matches.
+// The allowance of any further prefix starts at its quota.
 constexpr size_t kOversizedPrefixesMax = 1 << 16;
+// The allowance of I2 is a sixteenth of the limit, and at least 64 KiB so that it is of use under a
+// small quota. A larger one would let more objects terminate at once, but would weaken the quota.
 constexpr int64_t kLimitToAllowanceRatio = 16;
 constexpr int64_t kAllowanceBytesMin = 64 << 10;
 
@@ -76,16 +83,21 @@ Admission QuotaChecker::Check(const std::shared_ptr<const PrefixQuotas>& quotas,
   }
   MutexLock lock(mu_);
   if (std::exchange(quotas_, quotas) != quotas) {
+    // The recorded sizes were found above the old quotas, and say nothing about the new ones.
     oversized_.clear();
   }
+  // The view must be taken second. A write that finished between the two steps would otherwise be
+  // neither in the view nor in `unfinished_`, which would break I1.
   ForgetFinished();
-  const mvcc::ReadView view = store_.View();  // It contains all writes that were just forgotten.
+  const mvcc::ReadView view = store_.View();
   std::vector<const PutEffect*> limited;
   for (const Share& share : shares) {
     if (Admission refusal = CheckShare(share, view, now); refusal.error != Error::kOk) {
       return refusal;
     }
     for (const PutEffect& put : share.puts) {
+      // A put under nested quotas is in several shares, but is held only once. The shares come in
+      // key order, so a put is new if it lies after the last one that was taken.
       if (!share.quota->warn_only && (limited.empty() || limited.back() < &put)) {
         limited.push_back(&put);
       }
@@ -99,22 +111,29 @@ Admission QuotaChecker::Check(const std::shared_ptr<const PrefixQuotas>& quotas,
 
 Admission QuotaChecker::CheckShare(const Share& share, const mvcc::ReadView& view, MonoTime now) {
   mvcc::Usage growth;
-  bool vital = true;
+  // A write gets the allowance only if all of its puts are renewals or deletion steps. New keys and
+  // large values get none, or a flood of protected keys would use it up.
+  bool gets_allowance = true;
   for (const PutEffect& put : share.puts) {
     growth += GrowthOf(put.key, put.bytes, view);
-    vital = vital && !put.creates && put.vital && put.vital != VitalKind::kProtected;
+    const bool renews_or_deletes = !put.creates && put.vital && put.vital != VitalKind::kProtected;
+    gets_allowance = gets_allowance && renews_or_deletes;
   }
   const PrefixQuota& quota = *share.quota;
   const mvcc::Usage usage = view.UsageOfPrefix(share.prefix);
   const int64_t bytes_max =
-      vital && quota.bytes > 0 ? BytesWithAllowance(share, usage.live_bytes) : quota.bytes;
+      gets_allowance && quota.bytes > 0 ? BytesWithAllowance(share, usage.live_bytes) : quota.bytes;
   const auto exceeds_with = [&](const mvcc::Usage& others) {
+    // A write that adds nothing always passes, so the keys of an oversized prefix can be updated.
     const auto exceeds = [](int64_t limit, int64_t used, int64_t added) {
       return limit > 0 && added > 0 && used + added > limit;
     };
     return exceeds(quota.keys, usage.keys + others.keys, growth.keys) ||
            exceeds(bytes_max, usage.live_bytes + others.live_bytes, growth.live_bytes);
   };
+  // The write may fit by itself, but not together with the unfinished writes (I1). First assume
+  // that all of them add to this prefix, which needs no lookup. Count them exactly only if the
+  // write does not fit then. A quota that only warns need not be exact.
   if (!exceeds_with({})) {
     if (quota.warn_only || !exceeds_with({std::ssize(unfinished_), unfinished_bytes_})) {
       return {};
@@ -163,10 +182,12 @@ std::optional<mvcc::Usage> QuotaChecker::UnfinishedGrowth(const Share& share,
   return growth;
 }
 
-// A quota is often set after a flood, far below the size of its prefix. The allowance then starts at
-// the lowest size since, so that the objects can still be deleted.
+// A quota is often set after a flood, far below the size of its prefix. An allowance above the
+// quota would then admit nothing, and the objects could not be deleted. So it starts at the lowest
+// size that the prefix has had since. Starting at the current size would renew it with every write.
 int64_t QuotaChecker::BytesWithAllowance(const Share& share, int64_t live_bytes) {
   const auto allowance = [](int64_t bytes) {
+    // The second term keeps the sum from overflowing under a huge quota.
     return std::min(std::max(bytes / kLimitToAllowanceRatio, kAllowanceBytesMin),
                     INT64_MAX - bytes);
   };

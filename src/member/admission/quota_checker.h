@@ -1,8 +1,15 @@
 // QuotaChecker enforces the prefix quotas on the writes that this member receives.
 //
+// The check runs before the proposal, so the store does not show the writes that have passed it and
+// are not applied yet. These are the "unfinished" writes. If they were ignored, a thousand
+// concurrent puts would all see the same free space, and all would pass. QuotaChecker therefore
+// remembers their keys until they are applied or have failed.
+//
 // Invariants  I1 A write passes only if the prefix stays within its quota when this write and all
 //                unfinished ones are applied, in any order and whichever of their branches run.
-//             I2 Renewals and deletion steps may exceed a byte limit by a fixed allowance.
+//             I2 Renewals and deletion steps (see VitalKind) may exceed a byte limit by a fixed
+//                allowance. Kubernetes adds a timestamp to an object before it deletes the object,
+//                so a full prefix could otherwise not be emptied.
 // Threads     All methods are thread-safe, and never read the disk.
 // Errors      kPrefixQuota, or kTooManyRequests if too many puts are unfinished.
 // Limits      A member does not know the unfinished writes of the other members.
@@ -51,7 +58,9 @@ class QuotaChecker {
  public:
   QuotaChecker(MetricRegistry& metrics, const mvcc::Store& store);
 
-  // Checks a write against `quotas`. REQUIRES: `puts` is sorted by key, and no key is repeated.
+  // Checks a write against `quotas`. If it passes, the caller must keep Admission::hold until the
+  // write has been applied or has failed.
+  // REQUIRES: `puts` is sorted by key, and no key is repeated.
   Admission Check(const std::shared_ptr<const PrefixQuotas>& quotas,
                   std::span<const PutEffect> puts,
                   MonoTime now);
@@ -70,6 +79,7 @@ class QuotaChecker {
   using Unfinished = std::map<std::string, UnfinishedKey, std::less<>>;
   using HeldKeys = std::vector<Unfinished::iterator>;
 
+  // Returns one share for each quota that applies to a prefix of `puts`, sorted by prefix.
   static std::vector<Share> SharesOf(const PrefixQuotas& quotas, std::span<const PutEffect> puts);
   Admission CheckShare(const Share& share, const mvcc::ReadView& view, MonoTime now)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -80,6 +90,7 @@ class QuotaChecker {
   // Returns the share's byte limit with the allowance for renewals and deletion steps.
   int64_t BytesWithAllowance(const Share& share, int64_t live_bytes)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  // Counts `puts` as unfinished until the result is destroyed.
   std::shared_ptr<const void> Hold(const std::vector<const PutEffect*>& puts)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void ForgetFinished() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);

@@ -1,3 +1,4 @@
+// reserve.h explains the reserve, and the terms "history" and "growth".
 #include "member/admission/reserve.h"
 
 #include <algorithm>
@@ -11,7 +12,13 @@
 namespace mainstay::member {
 namespace {
 
+// Each write needs memory in the account. Charging at least this much bounds the number of writes,
+// and so that memory, even if the writes are tiny.
 constexpr int64_t kReserveWriteBytesMin = 256;
+// A write must leave free a quarter of what each of its levels has taken. A flood of keys in
+// "/registry/leases/a/" shares three levels, so it stops at 4/7 of the part. A key in namespace "b"
+// shares two of those levels, and still finds 1/7. A lower ratio would stop the flood earlier, but
+// would also leave more of the part unused when all writes are legitimate.
 constexpr int64_t kTakenToSparedRatio = 4;
 
 }  // namespace
@@ -53,6 +60,7 @@ int64_t ReservePart::RoomFor(std::string_view key, int64_t size) const {
 void ReservePart::Take(const SpaceClaim& claim, int64_t revision) {
   Levels levels = HashLevels(claim.key);
   const int64_t bytes = std::max(claim.bytes, kReserveWriteBytesMin);
+  // A write that replaces nothing leaves no history, so its rounded-up size is all growth.
   const int64_t growth = claim.growth >= claim.bytes ? bytes : claim.growth;
   growth_.Add(levels, growth);
   history_.Add(levels, bytes - growth);
@@ -61,6 +69,7 @@ void ReservePart::Take(const SpaceClaim& claim, int64_t revision) {
 }
 
 int64_t ReservePart::ReleasableBytes(int64_t grown) const {
+  // Growth that was charged but is not in the store comes back too, once its write is compacted.
   return history_.total + std::clamp<int64_t>(growth_.total - grown, 0, uncompacted_growth_);
 }
 
@@ -69,8 +78,12 @@ void ReservePart::Release(int64_t revision, int64_t grown) {
     history_.Add(writes_.front().levels, -writes_.front().history_bytes);
     uncompacted_growth_ -= writes_.front().growth_bytes;
   }
-  // It is not known whose growth is gone, so all levels shrink alike. Small steps are skipped,
-  // because each step visits all levels.
+  // Growth is charged before the proposal, but a write can fail, or its key can be deleted later.
+  // Such writes would keep their share for good, so the account shrinks to the real growth. The
+  // writes that are not compacted yet keep their charge, because a deleted value still takes space.
+  //
+  // It is not known whose growth is gone, so all levels shrink alike. Steps of less than an eighth
+  // are skipped, because each step visits all levels.
   const int64_t kept = grown + uncompacted_growth_;
   if (kept < growth_.total - growth_.total / 8) {
     for (auto& [level, bytes] : growth_.by_level) {

@@ -1,14 +1,21 @@
-// ReservePart accounts for one kind of vital writes that this member accepts in a full store.
+// A full store refuses ordinary puts, but Kubernetes fails unless it can renew its Leases and
+// delete objects. These vital writes use the reserve, which is space on top of the limit. Each
+// VitalKind has its own part of it, and ReservePart is the account of one part on one member.
+//
+// A write takes two kinds of space. Its "history" is the part that only replaces the key's previous
+// version, and that a compaction gives back. Its "growth" is what it adds to the live data, which
+// stays taken until that data is deleted.
 //
 // A write must leave free a quarter of what each level of its key (key_levels.h) has taken. A flood
-// therefore stops before the part is used up, and the keys outside its directory can still be written.
+// therefore stops before the part is used up, and the keys outside its directory can still be
+// written.
 //
-// Invariants  I1 The writes take at most the part's size, however many keys they use.
+// Invariants  I1 Writes that stay within RoomFor() take at most the part's size, however many keys
+//                they use. A budget for each key would let a client grow the store without limit.
 //             I2 The account depends only on this member's own writes. Tombstones, a lowered quota
 //                and the writes of other members cannot use it up.
 // Threads     The class is not thread-safe.
-// Limits      The account is in memory, so it starts anew after a restart. Every write counts as at
-//             least 256 bytes, which bounds that memory.
+// Limits      The account is in memory, so it starts anew after a restart.
 #pragma once
 
 #include <cstdint>

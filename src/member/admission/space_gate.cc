@@ -1,7 +1,10 @@
+// space_gate.h explains the margins and the writes in flight, and states the invariants. A write's
+// "cost" is the most disk space that it needs (member/control/disk_plan.h).
 #include "member/admission/space_gate.h"
 
 #include <algorithm>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "member/admission/key_levels.h"
 #include "member/space/prefix_usage.h"
@@ -11,22 +14,33 @@ namespace {
 
 using Action = SpaceGate::Verdict::Action;
 
-// A level adds a tenth of its history to the margin, and at most 1/64 of the limit.
+// The whole store and each level of a key add a tenth of their history to the margin, but at most
+// 1/64 of the limit each. A flood of ConfigMaps in one namespace reaches that cap four times: for
+// the store, "/registry/", the resource and the namespace. It stops at about 94% of the limit. A
+// pod shares only the first two, and can be written up to 97%. Larger margins would separate the
+// two better, but would cause emergency compactions in an emptier store.
 constexpr int64_t kHistoryToMarginRatio = 10;
 constexpr int64_t kLimitToMarginRatio = 64;
-// The other members may have writes in flight too. So each member's writes in flight may take only
-// this fraction of the free space.
+// A member does not know the other members' writes in flight. If each member filled the free space,
+// they would together exceed the limit. With a fifth each, even five members stay within it.
 constexpr int64_t kFreeToInFlightRatio = 5;
-constexpr int64_t kWaitQueues = 256;
-// The size of each part of the reserve in sixteenths, by VitalKind.
+// The size of each part of the reserve in sixteenths, by VitalKind. The largest part is for the
+// renewals of critical keys, which never pause and without which the control plane fails.
 constexpr std::array<int64_t, kVitalKinds> kReserveSixteenths = {7, 1, 2, 3, 3};
+
+// Only the first write of each queue is tried again. Writes that wait for different things need
+// different queues, or a flood at the front would block a write that already fits.
+//
+// The queues 0 to 255 are for puts that wait for their margin, in steps of 1/1024 of the limit.
+constexpr int64_t kWaitQueues = 256;
 // The queue of the puts with ignore_value.
 constexpr int kUncertainQueue = -1;
-// The queues of the writes that wait for disk space.
+// The queues of the writes that wait for disk space, one for each threshold.
 constexpr int kSmallWriteQueue = 256, kLargeWriteQueue = 257, kPutQueue = 258;
 
-// Returns true if even a put to a quiet directory may have to wait for its margin.
-bool IsAtTheBrim(const Fill& fill) {
+// Returns true if even a put to a directory without history may have to wait. Its margin can reach
+// the cap twice, for the whole store and for a common root such as "/registry/".
+bool IsNearLimit(const Fill& fill) {
   return fill.free() <= 2 * (fill.limit / kLimitToMarginRatio);
 }
 
@@ -52,15 +66,23 @@ SpaceGate::Verdict SpaceGate::Decide(SpaceClaim claim,
   const int64_t unit = options_.disk_unit();
   const int64_t cost =
       DiskCostOf(std::max(entry_bytes, static_cast<size_t>(claim.bytes))) + claim.tombstone_bytes;
-  // Large requests that store nothing must leave the last space to the small ones.
+  // As the disk fills, writes stop in the reverse order of their use for emptying it. Ordinary puts
+  // stop at least four units before the end (DiskPlan::put_budget, in DecideByDisks()). Vital puts
+  // and writes without a put go on. The large ones among them stop at two units, so that a few
+  // large requests cannot take the space of many deletes, compactions and renewals. The small ones
+  // stop just before the last unit, where the entries of other members stop
+  // (DiskPlan::entry_budget).
   const bool small = cost <= unit / 16;
-  if ((claim.bytes == 0 || claim.vital) &&
-      !FitsDisk(cost, disk_.plan.Get().budget - (small ? unit + unit / 4 : 2 * unit))) {
+  const bool may_use_last_space = claim.bytes == 0 || claim.vital;
+  const int64_t kept_free = small ? unit + unit / 4 : 2 * unit;
+  if (may_use_last_space && !FitsDisk(cost, disk_.plan.Get().budget - kept_free)) {
+    // The ballast is held back for these writes, and not for ordinary puts.
     disk_.needs_ballast.store(true);
     return {.action = Action::kWait, .queue = small ? kSmallWriteQueue : kLargeWriteQueue};
   }
   if (claim.bytes > 0) {
-    // A write counts with its share of the memory if that exceeds its share of the limit.
+    // A write counts with its share of the index budget if that exceeds its share of the limit.
+    // Tiny keys could otherwise exhaust the memory while they hardly add to the store's size.
     const Fill fill = space_.fill();
     claim.bytes = std::max(claim.bytes, fill.SizeOfMemory(claim.memory));
     claim.growth = std::max(claim.growth, fill.SizeOfMemory(claim.memory_growth));
@@ -68,6 +90,7 @@ SpaceGate::Verdict SpaceGate::Decide(SpaceClaim claim,
       return verdict;
     }
   }
+  MS_CHECK(in_flight_.empty() || in_flight_.back().sequence < sequence);  // I3
   in_flight_.push_back({sequence, claim.bytes, claim.uncertain_bytes, cost});
   uncertain_in_flight_ += claim.uncertain_bytes;
   bytes_in_flight_ += in_flight_.back().bytes;
@@ -76,7 +99,9 @@ SpaceGate::Verdict SpaceGate::Decide(SpaceClaim claim,
 }
 
 bool SpaceGate::FitsDisk(int64_t cost, int64_t budget) {
-  // The writes in flight may or may not be in the log yet, and other members have some too.
+  // `logged` covers the entries of all members, but not the writes in flight that have yet to reach
+  // the log. The second estimate covers those, and assumes that the other members have as many in
+  // flight. The two overlap, so the larger one counts.
   const int64_t charged =
       std::max(disk_.logged.load(), disk_.applied.load() + 2 * disk_cost_in_flight_);
   if (charged + disk_.expanded.load() + cost <= budget) {
@@ -90,6 +115,7 @@ SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
   const DiskPlan plan = disk_.plan.Get();
   const DiskVerdict disks = disk_.verdict.Get();
   const bool fits = FitsDisk(cost, plan.put_budget);
+  // Waiting helps only if the put fits once old WAL entries and garbage are freed.
   if (!fits && cost > plan.put_cost_max) {
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
@@ -100,7 +126,9 @@ SpaceGate::Verdict SpaceGate::DecideByDisks(int64_t cost) {
             .error = Error::kNoSpace,
             .detail = "the disks of other members are full; free some space or enlarge them"};
   }
-  // A stall can mean that the others have no space. Deletes would queue behind any further puts.
+  // A commit index that stands still can mean that the other members have no space, before their
+  // reports say so. Further puts would lengthen the log, and the deletes that make space would be
+  // stuck behind them.
   return fits && !disks.commit_stalled ? Verdict()
                                        : Verdict{.action = Action::kWait, .queue = kPutQueue};
 }
@@ -112,12 +140,16 @@ SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim,
   Verdict verdict = DecideOrdinary(claim, fill, now);
   const bool renews =
       claim.vital == VitalKind::kCriticalRenewal || claim.vital == VitalKind::kRenewal;
+  // A renewal has passed the disk check in Decide(). It must not wait with the ordinary puts, or
+  // its holder would lose a leader election while the disk still has space.
   if (verdict.action == Action::kPass && !renews) {
     verdict = DecideByDisks(disk_cost);
   }
-  // Other vital writes obey their margins at first. A flood of them would use up those of others.
+  // A critical renewal uses the reserve whenever it would have to wait. Other vital writes obey
+  // their margins until the store is near its limit. A flood of them would otherwise pass its own
+  // margin, and fill the space that this margin keeps for other directories.
   const bool may_use_reserve =
-      claim.vital && (IsAtTheBrim(fill) || claim.vital == VitalKind::kCriticalRenewal);
+      claim.vital && (IsNearLimit(fill) || claim.vital == VitalKind::kCriticalRenewal);
   if (verdict.action != Action::kPass && !(may_use_reserve && TakeReserve(claim))) {
     return verdict;
   }
@@ -127,29 +159,41 @@ SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim,
 SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
                                              const Fill& fill,
                                              MonoTime now) {
+  // A put with ignore_value copies a value that may have grown since the write was examined. The
+  // store's growth since then is the estimate for that.
   const int64_t bytes =
       claim.bytes + std::clamp<int64_t>(fill.bytes - claim.store_bytes, 0, claim.uncertain_bytes);
   if (std::cmp_greater(bytes - std::max<int64_t>(fill.free(), 0) / kFreeToInFlightRatio,
                        options_.max_request_bytes)) {
-    // Such a transaction would jump over the margins. It must not cause a compaction either, because
-    // ordinary writes may still fit.
+    // A transaction can take far more space than its own size, for example by copying values. The
+    // rule below admits a write of any size while some space is free, so this one would jump over
+    // all margins and far beyond the limit. It is refused before MarginOf() can ask for a
+    // compaction, because ordinary writes may still fit without one.
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
             .detail =
                 "the request would write too much for the space that is left; split it, or free "
                 "some space"};
   }
+  // A margin costs several lookups, and cannot matter in a store with much free space.
   const int64_t margin = fill.almost_full() ? MarginOf(claim, fill, now) : 0;
   if (fill.free() - margin > kFreeToInFlightRatio * bytes_in_flight_) {
-    // The worst case is usually far too large, so it delays only other writes of an uncertain size.
+    // The worst case of a put with ignore_value is --max-request-bytes, which is usually far too
+    // much. If it counted against all writes, a few such puts would delay every other client. So it
+    // delays only other puts with ignore_value.
     return claim.uncertain_bytes == 0 ||
                    fill.free() - margin > kFreeToInFlightRatio * uncertain_in_flight_
                ? Verdict()
                : Verdict{.action = Action::kWait, .queue = kUncertainQueue};
   }
-  // A member that is behind the others with a compaction only seems to be full.
-  if (fill.full() && !(store_.published_compacting() &&
-                       fill.HistoryMatters(store_.View().UsageOfPrefix("").history_bytes))) {
+  // Members finish a compaction at different times. Let A finish first and admit writes into the
+  // freed space. B applies those writes while it still compacts, so it seems to be full. Its
+  // clients should wait for that moment, and not get kNoSpace.
+  const auto compaction_makes_room = [&] {
+    return store_.published_compacting() &&
+           fill.HistoryMatters(store_.View().UsageOfPrefix("").history_bytes);
+  };
+  if (fill.full() && !compaction_makes_room()) {
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
             .detail = fill.limiter == Limiter::kMemory
@@ -157,6 +201,7 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
                             "compact, or give the members more memory"
                           : ""};
   }
+  // The write lacks only its margin, or the space of the writes in flight (I2).
   const int64_t queue = std::min(margin / (fill.limit / (4 * kWaitQueues) + 1), kWaitQueues - 1);
   return {.action = Action::kWait, .queue = static_cast<int>(queue)};
 }
@@ -164,18 +209,22 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
 int64_t SpaceGate::MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime now) {
   const mvcc::ReadView view = store_.View();
   const mvcc::Usage total = view.UsageOfPrefix("");
+  // A margin makes writes wait for a compaction. If none would help or none is allowed, they would
+  // wait in vain, and the last percent of the store could never be used.
   if (!fill.HistoryMatters(total.history_bytes) || !space_.MayCompactAt(view.revision())) {
     return 0;
   }
   const auto share = [&fill](const mvcc::Usage& usage) {
     return std::min(usage.history_bytes / kHistoryToMarginRatio, fill.limit / kLimitToMarginRatio);
   };
+  // The write's own size is part of the margin, so that it does not end inside the margin.
   int64_t margin = share(total) + static_cast<int64_t>(std::min(static_cast<uint64_t>(claim.bytes),
                                                                 options_.max_request_bytes));
   for (const std::string_view level : LevelsOf(claim.key)) {
     margin += share(level == claim.key ? view.UsageOf({level, {}}) : view.UsageOfPrefix(level));
   }
-  // Ask a little early, so that a steady writer does not have to wait for the compaction.
+  // Ask for a compaction one share before the margin is reached, so that a steady writer does not
+  // have to wait for it. Ask for another share beyond that, or the next write would ask again.
   if (const int64_t wanted = margin + share(total); fill.free() <= wanted) {
     space_.AddDemand({.free_bytes = wanted + share(total)});
   }
@@ -194,11 +243,16 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
   ReservePart& part = reserve_[kind];
   const int64_t size = space_.reserve_bytes() / 16 * kReserveSixteenths[kind];
   const int64_t room = part.RoomFor(claim.key, size);
-  // An object that is larger than the part must be deletable too.
+  // A deletion step rewrites the whole object. It needs only one free byte, because an object that
+  // is larger than the part could otherwise never be deleted.
   const bool fits = room >= (claim.vital == VitalKind::kDeletion ? 1 : claim.bytes);
   const mvcc::ReadView view = store_.View();
   const int64_t grown = LiveGrowth(view);
-  if (room < size / 4 && part.ReleasableBytes(grown) > size / 16 && IsAtTheBrim(space_.fill())) {
+  // Ask for a compaction before the part is used up, so that renewals need not fail meanwhile. It
+  // deletes history, so it must give back a useful amount. The store must also be near its limit.
+  // Otherwise renewals in a branch that never runs could cause a compaction in a store at 80%.
+  const bool running_low = room < size / 4;
+  if (running_low && part.ReleasableBytes(grown) > size / 16 && IsNearLimit(space_.fill())) {
     space_.AddDemand({.revision = part.median_revision(), .revision_min = part.oldest_revision()});
   }
   if (fits) {
@@ -211,7 +265,9 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
 int64_t SpaceGate::LiveGrowth(const mvcc::ReadView& view) {
   const int64_t live = view.UsageOfPrefix("").live_bytes;
   live_bytes_min_ = std::min(live_bytes_min_.value_or(live), live);
-  // Memory counts as growth as far as the live keys exceed the index budget.
+  // If memory limits the store, new keys can exceed the index budget with hardly any live bytes.
+  // That excess counts as growth too. Otherwise each compaction would refill the reserve for more
+  // keys.
   const Fill fill = space_.fill();
   const StoreSizes sizes = space_.sizes();
   return std::max(live - *live_bytes_min_,
@@ -224,6 +280,7 @@ void SpaceGate::ReleaseReserve() {
   }
   const Fill fill = space_.fill();
   if (!fill.almost_full()) {
+    // What the vital writes took now fits well within the limit, so the whole reserve is free.
     reserve_ = {};
     live_bytes_min_.reset();
     return;
@@ -233,6 +290,8 @@ void SpaceGate::ReleaseReserve() {
     live_bytes_min_.reset();  // All growth so far is within the limit.
   }
   const int64_t grown = LiveGrowth(view);
+  // The compact revision advances when a compaction begins, but the space is free only at its end.
+  // The writes in flight count as growth, because the view does not show them yet.
   if (!store_.published_compacting()) {
     for (ReservePart& part : reserve_) {
       part.Release(view.compact_revision(), grown + bytes_in_flight_);
@@ -245,6 +304,10 @@ void SpaceGate::OnFinished(uint64_t sequence) {
     bytes_in_flight_ -= in_flight_.front().bytes;
     uncertain_in_flight_ -= in_flight_.front().uncertain_bytes;
     disk_cost_in_flight_ -= in_flight_.front().disk_cost;
+  }
+  if (in_flight_.empty()) {
+    MS_CHECK(bytes_in_flight_ == 0 && uncertain_in_flight_ == 0 &&
+             disk_cost_in_flight_ == 0);  // I3
   }
 }
 

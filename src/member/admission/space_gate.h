@@ -1,24 +1,36 @@
 // SpaceGate decides whether the store has space for a client's write, just before the member
 // proposes it. It sees only the write's SpaceClaim, and never the request.
 //
+// In etcd, one client that fills the store stops all puts, and Kubernetes then loses its leader
+// elections and cannot even delete objects. These rules prevent that:
+//
 //   - A full store refuses ordinary puts. Vital writes, such as the renewals of Kubernetes'
 //     Leases, use the reserve (see VitalKind in member/request/space_claim.h).
-//   - While an emergency compaction can free history, a put must leave a margin below the limit, and
-//     waits otherwise. The margin grows with the history at each level of its key (key_levels.h). So
-//     a flood waits for the compaction, and its neighbors write into the flood's margin.
+//   - While an emergency compaction can free history, a put must leave a "margin" free below the
+//     limit, and waits otherwise. The margin grows with the history at each level of its key
+//     (key_levels.h). So a flood waits for the compaction, and its neighbors write into the flood's
+//     margin.
 //   - A write waits while the disk has no space for it until old WAL entries or garbage are freed.
+//     Ordinary puts stop first, so that the last space goes to the writes that empty the store.
 //   - A put is refused if it does not fit the disks of a quorum, according to the members' reports.
+//     It could not commit, and the deletes behind it in the log could not either.
+//
+// A write is "in flight" from when it passes until it is applied or lost. The store does not show
+// it yet, so SpaceGate counts it separately.
 //
 // Role        WriteScheduler calls Decide() for each write. A write that passes is an ordinary Raft
 //             entry, which every member applies in the same way, whatever its flags or its version.
-// Invariants  I1 A write without a put passes if the disk has space for it.
+// Invariants  I1 A write without a put passes if the disk has space for it. A full store can
+//                therefore always be emptied.
 //             I2 If a write would fit but for this member's writes in flight, it waits for their
-//                outcome. It is not refused.
+//                outcome. It is not refused, because they may fail or take less than they claimed.
+//             I3 Each write that passes counts as in flight exactly once, until OnFinished().
 // Threads     The class is not thread-safe. It runs on the raft thread, and never reads the disk. A
 //             decision needs at most six lookups in the key index, and usually none.
 // Limits      The last ordinary write of each member may exceed the limit by --max-request-bytes.
-// Sources     docs/operations/space-rules.md. The margins are dynamic thresholds, as in Choudhury and
-//             Hahne, "Dynamic queue length thresholds for shared-memory packet switches" (1998).
+// Sources     docs/operations/space-rules.md. The margins are dynamic thresholds, as in Choudhury
+//             and Hahne, "Dynamic queue length thresholds for shared-memory packet switches"
+//             (1998).
 #pragma once
 
 #include <array>
@@ -76,7 +88,9 @@ class SpaceGate {
   bool FitsDisk(int64_t cost, int64_t budget);
   // Decides whether this member and a quorum have the disk space for a put with `cost`.
   Verdict DecideByDisks(int64_t cost);
+  // Decides on a put by the store's limit and the disks, and falls back on the reserve.
   Verdict DecidePut(const SpaceClaim& claim, const Fill& fill, int64_t disk_cost, MonoTime now);
+  // Decides on a put by the store's limit alone, as if the put were not vital.
   Verdict DecideOrdinary(const SpaceClaim& claim, const Fill& fill, MonoTime now);
   // Returns the free space that a write must leave to others, and asks for a compaction if that
   // space is running out.

@@ -1,3 +1,5 @@
+// write_examiner.h says why this work is separate from SpaceGate. member/request/space_claim.h
+// describes the result, and the kinds of vital writes.
 #include "member/admission/write_examiner.h"
 
 #include <algorithm>
@@ -13,17 +15,22 @@
 namespace mainstay::member {
 namespace {
 
-// A Kubernetes Lease has less than 1 KiB, or a little more if it is encrypted.
+// A larger put is no renewal, so that a few large values cannot use up the renewals' parts of the
+// reserve. A Kubernetes Lease has less than 1 KiB, or a little more if it is encrypted.
 constexpr int64_t kRenewalBytesMax = 4096;
-// An update that deletes a Kubernetes object adds only a timestamp, a finalizer or a few conditions.
+// An update that adds more is no deletion step, so that a client cannot store new data by marking
+// its object as deleted. A real step adds only a timestamp, a finalizer or a few conditions.
 constexpr int64_t kDeletionGrowthBytesMax = 4096;
 
-// Each scan of RocksDB holds a whole key for each of hundreds of table files. So a key may take only this
-// fraction of the index budget, but at least kKeyBytesMin.
+// Each scan of RocksDB holds a whole key for each of hundreds of table files, so very long keys
+// would exhaust the memory. A key may therefore take only this fraction of the index budget. Keys
+// of up to kKeyBytesMin are always allowed.
 constexpr int64_t kIndexBudgetToKeyRatio = 1024, kKeyBytesMin = 32 << 10;
 
+// A lease up to this TTL may use more of the budget, because it soon gives its space back.
 constexpr uint64_t kShortLeaseSeconds = 60;
 
+// Returns the TTL of a LeaseGrantRequest in seconds. In canonical form, it is the first field.
 uint64_t TtlOf(std::string_view grant) {
   constexpr uint32_t kTtlField = 1;
   WireReader reader(grant);
@@ -70,6 +77,8 @@ Admission WriteExaminer::Examine(RequestKind kind,
                                  std::string_view user,
                                  MonoTime now,
                                  SpaceClaim* claim) {
+  // A short request can delete millions of keys, whose tombstones need disk space. The estimate
+  // costs lookups, so it is made only when the disk could be too full for them.
   if (space_.disk().short_of_space()) {
     if (mvcc::DeleteRangeRequest range;
         kind == RequestKind::kDeleteRange && mvcc::DecodeDeleteRange(request, &range)) {
@@ -83,6 +92,7 @@ Admission WriteExaminer::Examine(RequestKind kind,
     case RequestKind::kTxn:
       return ExaminePuts(kind, request, now, claim);
     case RequestKind::kLeaseGrant:
+      // A client needs its lease before it can write a protected key with that lease.
       claim->goes_first = true;
       return CheckLeaseBudget(user, request);
     case RequestKind::kAuthUserAdd:
@@ -96,9 +106,13 @@ Admission WriteExaminer::Examine(RequestKind kind,
   }
 }
 
-// Any user may grant leases. Those who cannot attach a key to one get only half of the budget, so
-// that they can neither fill the store nor take the leases of others away. The last quarter is for
-// root and for short leases, such as the API servers' own. Half of that is only for root.
+// Any user may grant leases, so one user could take the whole budget and lock out the API servers.
+// With authentication, the number of leases at which a grant is refused depends on who asks:
+//   - Half of the budget, for a user who may write no keys. Such a user gets no lease in an almost
+//     full store either, where the leases would take the last space from the keys.
+//   - Three quarters, for the long leases of other users.
+//   - Seven eighths, for their short leases, such as the API servers' own.
+//   - The whole budget, for root.
 Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_view grant) const {
   int64_t budget = space_.leases_max();
   if (users_.enabled()) {
@@ -114,6 +128,7 @@ Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_vie
       budget -= budget / (TtlOf(grant) > kShortLeaseSeconds ? 4 : 8);
     }
   }
+  // The use count is one more than the unfinished grants, which accounts for this grant.
   return space_.sizes().leases + grants_.use_count() <= budget
              ? Admission{.hold = grants_}
              : Admission{Error::kNoSpace, "there are too many leases; revoke some of them"};
@@ -128,7 +143,9 @@ Admission WriteExaminer::CheckAuthBudget() const {
 Protection WriteExaminer::ProtectionOf(const mvcc::PutRequest& put) const {
   const Protection known = options_.key_schema->ProtectionOf(put.key, put.value);
   const auto matches = [&](const std::string& pattern) {
-    // A pattern such as "/registry/leases/" must not make the Leases of every namespace critical.
+    // For a key that the schema already protects, the pattern must cover the key's whole directory.
+    // A pattern such as "/registry/leases/" would otherwise make the Leases of every namespace
+    // critical, and any tenant could use up the part of the reserve that the control plane needs.
     const std::optional<std::string_view> prefix = MatchKeyPattern(pattern, put.key);
     return prefix && (known == Protection::kNone || prefix->size() > put.key.rfind('/'));
   };
@@ -138,21 +155,25 @@ Protection WriteExaminer::ProtectionOf(const mvcc::PutRequest& put) const {
 std::optional<VitalKind> WriteExaminer::VitalKindOf(const mvcc::PutRequest& put,
                                                     const PutEffect& effect) const {
   const Protection protection = ProtectionOf(put);
-  const bool updates = !effect.creates && !put.ignore_value;
-  if (protection != Protection::kNone && updates && effect.bytes <= kRenewalBytesMax) {
+  // The size of a put with ignore_value is uncertain, so the reserve cannot account for it.
+  if (put.ignore_value) {
+    return std::nullopt;
+  }
+  const bool updates = !effect.creates;
+  const bool small = effect.bytes <= kRenewalBytesMax;
+  if (protection != Protection::kNone && updates && small) {
     return protection == Protection::kCritical ? VitalKind::kCriticalRenewal : VitalKind::kRenewal;
   }
-  if (protection == Protection::kCritical && effect.creates && !put.ignore_value &&
-      effect.bytes <= kRenewalBytesMax) {
+  // New keys have a part of their own, because no compaction gives their space back. A flood of
+  // them would otherwise end the renewals for good.
+  if (protection == Protection::kCritical && effect.creates && small) {
     return VitalKind::kCriticalCreation;
   }
   if (updates && effect.growth <= kDeletionGrowthBytesMax &&
       options_.key_schema->MayBeDeletionStep(put.value)) {
     return VitalKind::kDeletion;
   }
-  // The size of a put with ignore_value is uncertain, so the reserve cannot account for it.
-  return protection != Protection::kNone && !put.ignore_value ? std::optional(VitalKind::kProtected)
-                                                              : std::nullopt;
+  return protection != Protection::kNone ? std::optional(VitalKind::kProtected) : std::nullopt;
 }
 
 Admission WriteExaminer::ExaminePuts(RequestKind kind,
@@ -173,23 +194,31 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   const bool has_quotas = space_.enforces_quotas();
   const int64_t copies = std::ranges::count(puts, true, &mvcc::PutRequest::ignore_value);
   claim->store_bytes = fill.bytes;
+  // The value that ignore_value copies came in one request. INT32_MAX prevents an overflow.
   claim->uncertain_bytes =
       copies * static_cast<int64_t>(std::min<uint64_t>(options_.max_request_bytes, INT32_MAX));
+  // All puts must be protected, or one protected key would carry any other data past the queue.
   claim->goes_first = std::ranges::all_of(
       puts, [this](const mvcc::PutRequest& put) { return ProtectionOf(put) != Protection::kNone; });
-  // Most writes need no lookup in the key index.
-  const bool looks_up = claim->goes_first || copies > 0 || has_quotas || fill.almost_full();
+  // Most writes need no lookup in the key index. Without one, each put counts as a new key, with
+  // INT32_MAX standing for a large revision. The current version matters only if the write may use
+  // the reserve, copies a value, or must fit a prefix quota.
+  const bool may_use_reserve = claim->goes_first || fill.almost_full();
+  const bool looks_up = may_use_reserve || copies > 0 || has_quotas;
   const mvcc::ReadView view = looks_up ? store_.View() : mvcc::ReadView();
   absl::InlinedVector<PutEffect, 2> effects;
   for (const mvcc::PutRequest& put : puts) {
     PutEffect& effect = effects.emplace_back(
         looks_up ? EffectOf(put, view.LiveVersion(put.key), view.revision() + 1)
                  : EffectOf(put, std::nullopt, INT32_MAX));
-    // Decoding an object is costly, and Kubernetes writes one object at a time.
+    // Recognizing a deletion step means decoding the object, which is too costly for every put of a
+    // large transaction. Kubernetes writes one object at a time, so it loses nothing.
     if (claim->goes_first || (looks_up && puts.size() == 1)) {
       effect.vital = VitalKindOf(put, effect);
     }
   }
+  // Likewise, a write is vital only if all of its puts are. It gets the last of their kinds in the
+  // order of VitalKind, so that one renewal cannot carry other puts into the renewals' part.
   const auto vital = [](const PutEffect& put) { return put.vital.has_value(); };
   if (std::ranges::all_of(effects, vital)) {
     claim->vital = std::ranges::max(effects, {}, &PutEffect::vital).vital;
@@ -202,7 +231,8 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   for (const PutEffect& effect : effects) {
     claim->bytes += effect.bytes;
     claim->growth += effect.growth;
-    // A new key pays for its tombstone too.
+    // A new key pays for the memory of its tombstone too, because a delete is not refused for
+    // memory.
     const int64_t lasting =
         effect.creates ? mvcc::IndexMemoryOf(1, std::ssize(effect.key)) + mvcc::kDeleteMemoryBytes
                        : 0;

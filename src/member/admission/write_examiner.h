@@ -1,5 +1,12 @@
 // WriteExaminer does the part of the space rules whose cost depends on the request. It summarizes a
-// client's write as a SpaceClaim, and checks the prefix quotas and the budgets for leases and users.
+// client's write as a SpaceClaim, and checks the prefix quotas and the budgets for leases and
+// users.
+//
+// It runs on the caller's thread. The raft thread then sees only the claim, so a transaction with
+// thousands of puts cannot delay heartbeats and other writes.
+//
+// Leases, users and roles have budgets of their own, because SpaceGate passes every write without a
+// put. A client could otherwise fill the store and the memory with them.
 //
 // Role        It is one of the checks in admission.h.
 // Threads     All methods are thread-safe, and never read the disk.
@@ -29,8 +36,9 @@ class WriteExaminer {
                 const auth::Store& users)
       : options_(options), space_(space), store_(store), users_(users), quotas_(metrics, store) {}
 
-  // Examines the encoded `request` of `user`, and fills in `claim`, which points into `request`. The
-  // errors are kNoSpace, kRequestTooLarge for a key that is too long, and those of QuotaChecker.
+  // Examines the encoded `request` of `user`, and fills in `claim`, which points into `request`.
+  // The errors are kNoSpace, kRequestTooLarge for a key that is too long, and those of
+  // QuotaChecker.
   Admission Examine(RequestKind kind,
                     std::string_view request,
                     std::string_view user,

@@ -1,8 +1,10 @@
+// write_scheduler.h explains the queues and the express writes.
 #include "member/admission/write_scheduler.h"
 
 #include <algorithm>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "member/request/entry_codec.h"
 #include "member/request/reply.h"
@@ -13,20 +15,28 @@ namespace {
 
 using GateAction = SpaceGate::Verdict::Action;
 
+// Bounds the memory of the queued writes. A larger queue would absorb a longer burst.
 constexpr size_t kBacklogBytesMax = 256 << 20;
-// A connection that uses less than this fraction of the queue's limits may exceed those limits.
+// A connection that uses less than this fraction of the queue's limits may exceed those limits, up
+// to twice their size. A flood that fills the queue would otherwise make every client's writes
+// fail.
 constexpr size_t kLightShareDivisor = 16;
-// The window is at most this fraction of the quota, so that the writes in flight on all members
-// stay far below it.
+// The window is at most this fraction of the quota. The store does not show the writes in flight,
+// so a larger window on each member could carry a small store far beyond its quota.
 constexpr int64_t kQuotaToWindowRatio = 128;
 // Writes up to this size may skip the queue, as long as the cost of such writes in flight is below
-// the following limits. Protected writes have the higher limit, so that others cannot crowd them out.
+// the following limits. Without the limits, a flood over many connections would bypass the window.
+// Protected writes have the higher limit, so that others cannot crowd them out. Higher limits would
+// let more writes skip the queue, but each would wait behind more of them in Raft.
 constexpr size_t kExpressBytesMax = 64 << 10;
 constexpr int64_t kQuietExpressCostMax = 64 << 10;
 constexpr int64_t kProtectedExpressCostMax = 256 << 10;
+// A shorter wait is an ordinary burst, and is not worth a warning.
 constexpr std::chrono::milliseconds kOverloadWarningWait{100};
 
-// Returns the cost of the stored data that `write` reads. Reading is much cheaper than replicating.
+// Returns the cost of the stored data that `write` reads. Without it, short transactions that
+// compare large values would count as small, and could stall the applier. A byte that is read
+// counts as an eighth, because reading is much cheaper than replicating.
 int64_t CostOfWork(const PendingProposal& write) {
   return write.work_bytes / 8;
 }
@@ -69,6 +79,7 @@ WriteScheduler::WriteScheduler(const Options& options,
 
 bool WriteScheduler::HasSpace(MonoTime now) {
   // The applier can also lag because of other members' writes, which the window does not count.
+  // More writes would only wait in its queue, where nothing can overtake them.
   return window_.HasSpace(now) &&
          shared_.commit_index.load() <= shared_.applied_index.load() + kApplyLagMax;
 }
@@ -78,6 +89,7 @@ bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
       window_.express_cost() >= kProtectedExpressCostMax) {
     return false;
   }
+  // A connection with a backlog is part of the overload, and must take its turn.
   return (window_.express_cost() < kQuietExpressCostMax &&
           waiting_.Backlog(write.connection) == 0) ||
          write.claim.goes_first;
@@ -85,11 +97,13 @@ bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
 
 void WriteScheduler::Add(PendingProposal write, MonoTime now) {
   QuietDetector& quiet = quiet_[write.connection % quiet_.size()];
+  // A connection with a backlog is not quiet, even if its writes now arrive slowly.
   if (quiet.OnArrival(SizeWithWork(write), write.waiter.started) &&
       waiting_.Backlog(write.connection) == 0) {
     window_.OnQuietClient(now);
   }
   write.waiter.connection = write.connection;
+  // A new write must not take the space for which queued writes are waiting.
   const bool its_turn = waiting_.empty() && HasSpace(now);
   if (its_turn || MaySkipQueue(write)) {
     const SpaceGate::Verdict verdict = Ask(write, now);
@@ -101,6 +115,8 @@ void WriteScheduler::Add(PendingProposal write, MonoTime now) {
 
 bool WriteScheduler::Release(MonoTime now) {
   bool any = false;
+  // The delayed writes and the waiting writes take turns, so that neither kind starves the other.
+  // Once no delayed write can move, they are left alone until OnWindowMoved().
   while ((retry_delayed_ || !waiting_.empty()) && HasSpace(now)) {
     retry_delayed_ = retry_delayed_ && RetryDelayed(now);
     any = any || retry_delayed_ || !waiting_.empty();
@@ -118,6 +134,7 @@ bool WriteScheduler::RetryDelayed(MonoTime now) {
     Queue& queue = at->second;
     if (!queue.empty()) {
       const SpaceGate::Verdict verdict = AskAfterWait(queue.front(), now);
+      // A write that now waits for something else changes its queue, or it would block this one.
       if (verdict.action != GateAction::kWait || verdict.queue != at->first) {
         Dispatch(Dequeue(queue, now), verdict, /*express=*/false, now);
         any = true;
@@ -129,6 +146,8 @@ bool WriteScheduler::RetryDelayed(MonoTime now) {
 }
 
 SpaceGate::Verdict WriteScheduler::AskAfterWait(const PendingProposal& write, MonoTime now) {
+  // The client may have given up, and written a newer value through another member. This write
+  // would then overwrite that value.
   if (write.waiter.responder.abandoned()) {
     return {.action = GateAction::kRefuse, .error = Error::kCanceled};
   }
@@ -136,6 +155,8 @@ SpaceGate::Verdict WriteScheduler::AskAfterWait(const PendingProposal& write, Mo
 }
 
 SpaceGate::Verdict WriteScheduler::Ask(const PendingProposal& write, MonoTime now) {
+  // A transaction's work was estimated when it arrived. If its keys have been filled with large
+  // values since, it could stall every member's applier for far longer than that estimate allows.
   if (shared_.store_used_bytes.load(std::memory_order_relaxed) > write.store_bytes_max) {
     return {.action = GateAction::kRefuse,
             .error = Error::kTooManyRequests,
@@ -168,6 +189,7 @@ void WriteScheduler::Dispatch(PendingProposal write,
 
 void WriteScheduler::Enqueue(Queue& queue, PendingProposal write) {
   const size_t own = queue.Backlog(write.connection);
+  // The connection's bytes are estimated as if all of its writes were as large as this one.
   const bool light = own < kProposalsPendingMax / kLightShareDivisor &&
                      own * write.data.size() < kBacklogBytesMax / kLightShareDivisor;
   const size_t allowance = light ? 2 : 1;
@@ -191,6 +213,7 @@ PendingProposal WriteScheduler::Dequeue(Queue& queue, MonoTime now) {
 }
 
 void WriteScheduler::OnCommitted(const Waiter& waiter, Index index, MonoTime now) {
+  // The member's own proposals do not pass through the window.
   if (waiter.sequence == 0) {
     return;
   }
@@ -232,6 +255,8 @@ void WriteScheduler::Tick(MonoTime now) {
 }
 
 void WriteScheduler::WarnOfOverload(MonoTime now) {
+  // OldestOfBusiest() visits every connection, so it runs only if a warning may be logged. Without
+  // a leader, the writes wait for the election, and no client is to blame.
   if (waiting_.empty() || now < warnings_.window_end() || !shared_.leadership.has_leader()) {
     return;
   }
@@ -269,6 +294,9 @@ void WriteScheduler::FailOlderThan(MonoTime time, Error error) {
     queue.RemoveOldest(fail_if_old);
   }
   std::erase_if(delayed_, [](const auto& named) { return named.second.empty(); });
+  if (waiting_.empty() && delayed_.empty()) {
+    MS_CHECK(backlog() == 0 && backlog_bytes_ == 0);  // I1
+  }
 }
 
 void WriteScheduler::Fail(PendingProposal& write, Reply reply) {

@@ -1,15 +1,23 @@
-// WriteScheduler decides when each client write is proposed. Without overload, every write passes at
-// once. Otherwise the writes wait here, in front of the WriteWindow, and the connections take turns by
-// bytes. A small write skips the wait if it is protected or if its connection has no backlog.
+// WriteScheduler decides when each client write is proposed. Everything after the proposal works in
+// order of arrival, so this is the last point at which a write can overtake another client's flood.
 //
-// A write that SpaceGate delays moves to a separate queue, so that it does not block the other writes
-// of its connection.
+// Without overload, every write passes at once. Otherwise the writes wait here, in front of the
+// WriteWindow, and the connections take turns by bytes. A Kubernetes API server has one connection
+// for each resource, so a flood of one resource does not delay the others.
 //
+// A small write skips the wait if it is protected or if its connection has no backlog. Such an
+// "express" write does not count against the window, and has limits of its own.
+//
+// A write that SpaceGate delays moves to a separate queue, so that it does not block the other
+// writes of its connection.
+//
+// Invariants  I1 Each write is either released or failed, exactly once. backlog() counts the writes
+//                that are neither yet.
 // Threads     backlog() is thread-safe. The other methods run on the raft thread.
-// Errors      A write fails with kTooManyRequests if it has waited for 5 seconds or if the queues are
-//             full, and with the errors of SpaceGate. None of these writes has been proposed.
-// Limits      The queues hold 65,536 writes or 256 MiB. A connection with a small backlog may exceed
-//             those limits up to twice their size, so that a flood cannot lock it out.
+// Errors      A write fails with kTooManyRequests if it has waited for 5 seconds or if the queues
+//             are full, and with the errors of SpaceGate. None of these writes has been proposed.
+// Limits      The queues hold 65,536 writes or 256 MiB. A connection with a small backlog may
+//             exceed those limits up to twice their size, so that a flood cannot lock it out.
 // Sources     docs/operations/overload.md, and decision D108.
 #pragma once
 
@@ -45,13 +53,16 @@ class WriteScheduler {
   bool Release(MonoTime now);
   // Reports that the released write for which `waiter` waits has been committed at `index`.
   void OnCommitted(const Waiter& waiter, Index index, MonoTime now);
-  // Reports that another member's write has been committed. It shares the pipeline with this member's.
+  // Reports that another member's write has been committed. Its client shares the log and the
+  // appliers with this member's clients, but is unknown here. It is protected like a quiet client,
+  // or a flood through this member would delay the clients of all others.
   void OnForeignWrite(MonoTime now) { window_.OnQuietClient(now); }
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index, MonoTime now);
   // Stops counting the writes that were proposed before `time`, because they may be lost.
   void Abandon(MonoTime time);
-  // Fails the writes that have waited too long, and warns about overload. Call it on every Raft tick.
+  // Fails the writes that have waited too long, and warns about overload. Call it on every Raft
+  // tick.
   void Tick(MonoTime now);
   // Fails all queued writes with `error`.
   void FailAll(Error error);
@@ -62,8 +73,10 @@ class WriteScheduler {
  private:
   using Queue = FairQueue<PendingProposal>;
 
+  // Returns true if the window and the applier can take another write.
   bool HasSpace(MonoTime now);
   bool MaySkipQueue(const PendingProposal& write) const;
+  // Returns the verdict on a write whose turn has come. A write that passes must be dispatched.
   SpaceGate::Verdict Ask(const PendingProposal& write, MonoTime now);
   // Like Ask(), but also refuses a write whose client has left in the meantime.
   SpaceGate::Verdict AskAfterWait(const PendingProposal& write, MonoTime now);
@@ -72,8 +85,8 @@ class WriteScheduler {
                 const SpaceGate::Verdict& verdict,
                 bool express,
                 MonoTime now);
-  // Dispatches the first write of every queue in `delayed_` that SpaceGate no longer delays. Returns
-  // true if there was any.
+  // Dispatches the first write of every queue in `delayed_` that SpaceGate no longer delays.
+  // Returns true if there was any.
   bool RetryDelayed(MonoTime now);
   void Enqueue(Queue& queue, PendingProposal write);
   PendingProposal Dequeue(Queue& queue, MonoTime now);

@@ -1,32 +1,43 @@
+// write_window.h explains the probe, the base latency, the target and the quiet clients.
 #include "member/admission/write_window.h"
 
 #include <algorithm>
 #include <cmath>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/metrics.h"
 
 namespace mainstay::member {
 namespace {
 
-constexpr std::chrono::milliseconds kMarginForThroughput{20};
-constexpr std::chrono::milliseconds kMarginForLatency{5};
+// What the target allows for queueing, beyond twice the reference latency. A longer queue makes
+// larger batches and so more throughput, but every write has to wait behind it.
+constexpr std::chrono::milliseconds kQueueingForThroughput{20};
+constexpr std::chrono::milliseconds kQueueingForLatency{5};
+// How long a measurement of the base latency is trusted. Each new one briefly costs throughput. A
+// longer interval would notice later that the disk or the network has become slower.
 constexpr std::chrono::seconds kCalibrationInterval{5};
+// A first guess between the smallest and the largest window, which the probes then correct.
 constexpr int64_t kInitialWindowCost = 1 << 20;
 // The base latency follows a slower measurement only by this fraction, because a single slow sync
 // says little about the pipeline.
 constexpr int kBaseRiseDivisor = 4;
 // The smallest window must count as small when it is full, or a backlog would end all measurements.
 constexpr int64_t kSmallProbeCostMax = WriteWindow::kCostMin + (32 << 10);
-// The latency of small writes is a mean of about this many probes. On a starved host, the minimum is
-// far below what the smallest window achieves, and the window would never grow.
+// The latency of small writes is a mean of about this many probes. On a starved host, the minimum
+// is far below what the smallest window achieves, and the window would never grow.
 constexpr int kAveragedProbes = 8;
-// The mean counts as outdated if it exceeds the latency of any probe by more than this factor.
+// The mean counts as outdated if it exceeds the latency of any probe by more than this factor. With
+// a factor of 1, ordinary jitter would turn the mean into the minimum.
 constexpr int kJitterMax = 3;
-// The window protects a quiet client for this long after its last write.
+// The window protects a quiet client for this long after its last write. It must stay short between
+// that client's writes, or each of them would find a long queue.
 constexpr std::chrono::seconds kQuietClientMemory{5};
-// A connection is quiet if its writes are small and this far apart on average. A long gap counts as
-// kCountedGapMax, so that a single pause does not make a busy connection quiet.
+// A connection is quiet if its writes are small and this far apart on average, which is at most 125
+// writes a second. A looser rule would make bulk writers quiet, and cost them throughput. The mean
+// covers about kAveragedGaps gaps. A long gap counts as kCountedGapMax, so that a single pause does
+// not make a busy connection quiet.
 constexpr std::chrono::milliseconds kQuietGapMin{8};
 constexpr std::chrono::nanoseconds kCountedGapMax = std::chrono::milliseconds(30);
 constexpr int kAveragedGaps = 8;
@@ -41,6 +52,9 @@ bool QuietDetector::OnArrival(size_t bytes, MonoTime arrived) {
 }
 
 bool QuietDetector::OnCommitted(MonoTime arrived, MonoTime now) {
+  // A client that waits for each response has sent nothing since this write, and its last gap is
+  // about one latency. Half of that is enough, because latencies vary. The last write of a burst
+  // can look the same, so two such writes must follow each other.
   const bool alone = last_ == arrived && 2 * (last_ - previous_) > now - arrived;
   return std::exchange(was_alone_, alone) && alone;
 }
@@ -50,6 +64,7 @@ WriteWindow::WriteWindow(int64_t cost_max)
       limit_(std::min(kInitialWindowCost, limit_max_)) {}
 
 bool WriteWindow::HasSpace(MonoTime now) {
+  // Only `limit_` counts here. A wait for the calibration does not show that the limit is too low.
   if (cost_ >= limit_ && probe_) {
     probe_->limited = true;
   }
@@ -84,6 +99,7 @@ void WriteWindow::OnApplied(Index applied, MonoTime now) {
     if (probe_ && probe_->sequence == sequence) {
       Adapt(*probe_, now);
     }
+    // Any earlier write that is still unfinished has been lost (I1).
     while (finished_ < sequence) {
       FinishOldest();
     }
@@ -97,6 +113,7 @@ void WriteWindow::Abandon(MonoTime time) {
 }
 
 void WriteWindow::FinishOldest() {
+  MS_CHECK(!writes_.empty());
   (writes_.front().express ? express_cost_ : cost_) -= writes_.front().cost;
   writes_.pop_front();
   ++finished_;
@@ -116,14 +133,21 @@ void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
   if (probe.small) {
     small += (latency - small) / kAveragedProbes;
   }
-  // Both may have been measured while the CPU was busy, for example with the start of a flood.
+  // Both may have been measured while the CPU was busy, for example with the start of a flood. They
+  // would then justify a long queue, so any faster probe lowers them at once.
   base_latency_ = base = std::min(base, latency);
   small_latency_ = small = std::min(small, kJitterMax * latency);
-  const std::chrono::nanoseconds target = now - kQuietClientMemory < last_quiet_client_
-                                              ? 2 * small + kMarginForLatency
-                                              : 2 * std::max(base, small) + kMarginForThroughput;
+  const bool has_quiet_client = now - kQuietClientMemory < last_quiet_client_;
+  const std::chrono::nanoseconds target = has_quiet_client
+                                              ? 2 * small + kQueueingForLatency
+                                              : 2 * std::max(base, small) + kQueueingForThroughput;
+  // The limit grows only if it has held a write back. Otherwise it would reach its maximum under a
+  // light load, and the next flood would fill it. It shrinks only if there was a queue, because a
+  // smaller window cannot speed up a write that was slow by itself.
   if (latency < target ? probe.limited : probe.crowded) {
-    // The next probe still sees the queue of the old limit, so each probe makes only half of the step.
+    // The next probe still sees the queue of the old limit, so each probe makes only half of the
+    // step, which is the square root. The clamp keeps one outlier from doing more than halving the
+    // limit, or raising it by about 40%.
     const double factor = std::sqrt(
         Seconds(target) / std::clamp(Seconds(latency), Seconds(target) / 2, Seconds(target) * 4));
     limit_ = std::clamp(static_cast<int64_t>(static_cast<double>(limit_) * factor), kCostMin,

@@ -1,12 +1,19 @@
 // WriteWindow limits the writes that one member has proposed and not applied yet. The Raft log, the
-// peer connections, the WAL and the applier all work in order of arrival. Keeping their queues short
-// is therefore the only way to let an urgent write overtake a flood.
+// peer connections, the WAL and the applier all work in order of arrival. Keeping their queues
+// short is therefore the only way to let an urgent write overtake a flood.
 //
-// The limit adapts like a delay-based congestion window. It grows while a write takes less than
-// twice the latency of an uncrowded pipeline plus a margin, and shrinks otherwise. A slow disk or a
-// distant peer thus does not reduce the throughput. The margin is 20 ms, which favors throughput.
-// While there is a quiet client to protect, the margin is 5 ms, and the reference is the mean latency
-// of small writes in the smallest window.
+// A fixed limit would be too small for a slow disk or a distant peer, or too large for a fast
+// cluster. So the limit adapts like a delay-based congestion window. One write at a time, the
+// "probe", is timed from its proposal until it is applied. The limit grows if that latency is below
+// a target, and shrinks otherwise.
+//
+// The target is twice the "base latency", which is that of a pipeline without a queue, plus 20 ms.
+// That favors throughput. A "quiet client" sends few small writes and waits for each, so it suffers
+// from any queue. While there is one, the target is twice the mean latency of small writes in the
+// smallest window, plus only 5 ms.
+//
+// A lasting flood would hide the base latency. So the window drops to its smallest size whenever
+// that latency has not been measured for five seconds.
 //
 // Invariants  I1 Writes finish in the order of their sequence numbers. Raft keeps the order of one
 //                member's proposals, so a write that a later one overtakes has been lost.
@@ -42,19 +49,22 @@ class QuietDetector {
 class WriteWindow {
  public:
   // The cost of a write is its size plus this number, which stands for the work that every write
-  // causes.
+  // causes. Otherwise the window would admit a huge number of tiny writes.
   static constexpr int64_t kCostPerWrite = 1024;
+  // The smallest window still lets about 60 small writes share one sync of the WAL.
   static constexpr int64_t kCostMin = 64 << 10;
+  // The largest window bounds the queue that builds up if the pipeline suddenly slows down.
   static constexpr int64_t kCostMax = 32 << 20;
 
   // The window never grows beyond `cost_max`, which is clamped to [kCostMin, kCostMax].
   explicit WriteWindow(int64_t cost_max);
 
-  // Returns true if another write may start, whatever its size.
+  // Returns true if another write may start, whatever its size. A write that is larger than the
+  // window could otherwise never start.
   bool HasSpace(MonoTime now);
-  // Records that a write of `bytes` is proposed, and returns its sequence number. An `express` write
-  // does not count against the window, but toward express_cost(). `extra_cost` stands for work that
-  // does not show in the size.
+  // Records that a write of `bytes` is proposed, and returns its sequence number. An `express`
+  // write does not count against the window, but toward express_cost(). `extra_cost` stands for
+  // work that does not show in the size.
   uint64_t Start(size_t bytes, bool express, MonoTime now, int64_t extra_cost = 0);
   // Records that the write `sequence` has been committed at `index`.
   void OnCommitted(uint64_t sequence, Index index);
@@ -62,7 +72,8 @@ class WriteWindow {
   void OnApplied(Index applied, MonoTime now);
   // Reports a write whose client would suffer from a long pipeline.
   void OnQuietClient(MonoTime now) { last_quiet_client_ = now; }
-  // Gives up on the writes that started before `time`, because they may have been lost.
+  // Gives up on the writes that started before `time`, because they may have been lost. Lost writes
+  // would otherwise keep the window closed forever.
   void Abandon(MonoTime time);
 
   uint64_t next_sequence() const { return finished_ + writes_.size() + 1; }
@@ -102,7 +113,7 @@ class WriteWindow {
   std::deque<Write> writes_;  // The unfinished writes, beginning with number finished_ + 1.
   std::deque<Committed> committed_;
   std::optional<Probe> probe_;
-  std::optional<std::chrono::nanoseconds> base_latency_;   // The latency of an uncrowded pipeline.
+  std::optional<std::chrono::nanoseconds> base_latency_;   // The latency without a queue.
   std::optional<std::chrono::nanoseconds> small_latency_;  // Its mean, for small writes only.
   MonoTime last_quiet_client_ = MonoTime::min();
   // From this time on, the window stays at kCostMin until `base_latency_` has been measured again.
