@@ -79,8 +79,8 @@ bool Applier::RunOnce() {
     return Park() || any;
   }
   if (compacting_) {
-    // A member that catches up gets entries which the others accepted only after their compaction had
-    // freed the memory.
+    // A member that catches up gets entries which the others accepted only after their compaction
+    // had freed the memory.
     const bool lacks_memory =
         HasMore() && p_.state.store.View().index_size().memory_bytes > compaction_memory_max_;
     const MonoTime now = c_.clock.Now();
@@ -107,8 +107,8 @@ bool Applier::Full() const {
   return batch_.bytes() >= kBatchBytesMax || batch_entries_ >= kBatchEntriesMax || RepliesPileUp();
 }
 
-// A small request can have a large result. The event loops take over results whether or not the clients
-// read them, so only a busy event loop makes the applier wait.
+// A small request can have a large result. The event loops take over results whether or not the
+// clients read them, so only a busy event loop makes the applier wait.
 void Applier::ChargeReply(Reply& reply) {
   const size_t bytes = std::visit(
       [](const auto& result) -> size_t {
@@ -260,11 +260,27 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     }
   }
   const auto took = c_.clock.Now() - start;
+  FollowUp(effects, start, took);
+  metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
+  metrics_.Count(p_.state.store.DrainCounts());
+  if (took > c_.options.warning_apply_duration) {
+    WarnOfSlowApply(entry, index, took);
+  }
+  if (item.waiter) {
+    reply.times = {item.waiter->appended, item.waiter->committed, start, took};
+    QueueReply(item, entry.kind, std::move(reply), effects.awaits_removal);
+  }
+  return effects.corruption_cleared;
+}
+
+void Applier::FollowUp(ApplyEffects& effects, MonoTime start, std::chrono::nanoseconds took) {
   bool needs_alarm = effects.over_quota && p_.space.quota_raises_alarm();
   MS_PLANT(kStoreFullAlarm, needs_alarm = effects.over_quota);
-  // A member that is catching up can be behind with its compactions, and only seems to be full.
+  // A member that is catching up can be behind with its compactions, and only seems to be full. Its
+  // alarm would stop the puts of the whole cluster.
   if (needs_alarm && !compacting_) {
-    // etcd also reports kNoSpace here, which hides from the client that its write was applied.
+    // The write itself succeeds. etcd reports kNoSpace for it, which hides from the client that the
+    // write was applied.
     listener_.OnOverQuota();
   }
   if (effects.cluster_changed) {
@@ -276,25 +292,19 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     compaction_pace_.OnRequest(start, compacting_);
     TrackCompaction(start);
   }
-  metrics_.ObserveApply(entry.kind, reply.error == Error::kOk, Seconds(took));
-  metrics_.Count(p_.state.store.DrainCounts());
-  if (took > c_.options.warning_apply_duration) {
-    WarnOfSlowApply(entry, index, took);
+}
+
+void Applier::QueueReply(ApplyItem& item, uint32_t kind, Reply&& reply, bool awaits_removal) {
+  if (item.waiter->kind != kind) {
+    // Committed entries are matched to waiting requests by request ID. This entry has the right
+    // ID but the wrong request type, so another member generated the same ID by coincidence. The
+    // waiting request may still commit later, so report a timeout, which means "outcome unknown".
+    reply = {.error = Error::kTimeout};
   }
-  if (item.waiter) {
-    reply.times = {item.waiter->appended, item.waiter->committed, start, took};
-    if (item.waiter->kind != entry.kind) {
-      // Committed entries are matched to waiting requests by request ID. This entry has the right
-      // ID but the wrong request type, so another member generated the same ID by coincidence. The
-      // waiting request may still commit later, so report a timeout, which means "outcome unknown".
-      reply = {.error = Error::kTimeout};
-    }
-    reply.raft_term = item.entry.term.value();
-    ChargeReply(reply);
-    (effects.awaits_removal ? physical_waiting_ : pending_replies_)
-        .push_back({*std::move(item.waiter), std::move(reply)});
-  }
-  return effects.corruption_cleared;
+  reply.raft_term = item.entry.term.value();
+  ChargeReply(reply);
+  (awaits_removal ? physical_waiting_ : pending_replies_)
+      .push_back({*std::move(item.waiter), std::move(reply)});
 }
 
 // Only the keys are read through a view. Readers see all other state as soon as it changes.
@@ -587,8 +597,8 @@ void Applier::FailAll(Error error) {
   FailWaiting(error);
 }
 
-// Fails the waiting requests with `error`: writes whose batch is not written yet, physical compactions
-// that are still running, linearizable reads, and those at the RevocationBarrier.
+// Fails the waiting requests with `error`: writes whose batch is not written yet, physical
+// compactions that are still running, linearizable reads, and those at the RevocationBarrier.
 void Applier::FailWaiting(Error error) {
   revocations_.Open(error);
   for (std::vector<PendingReply>* replies : {&pending_replies_, &physical_waiting_}) {

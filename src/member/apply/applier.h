@@ -12,8 +12,8 @@
 //                index, send the replies.
 //             I4 Every entry advances the applied index in the backend, even if it changes nothing
 //                else.
-//             I5 No client learns of a revocation, or of a change to users, alarms or members, before
-//                readers see the keys as of that entry.
+//             I5 No client learns of a revocation, or of a change to users, alarms or members,
+//                before readers see the keys as of that entry.
 // Threads     RunOnce() and NextWake() run on the apply thread. The owner calls FailAll() after
 //             that thread has stopped. The other methods are thread-safe.
 // Errors      A malformed entry has no effect. An unknown request type or a backend failure is
@@ -131,7 +131,13 @@ class Applier : public Task {
   // caller must then discard the past state checksums with StateHash::Forget(). Otherwise the
   // members would find the old mismatch again and raise a new alarm.
   bool ApplyRequest(ApplyItem& item);
-  // Keeps clients from seeing the effect of a request of `kind` before they can see the keys that go with it.
+  // Does the work that `effects` asks for. Applying the request began at `start` and lasted `took`.
+  void FollowUp(ApplyEffects& effects, MonoTime start, std::chrono::nanoseconds took);
+  // Keeps `reply`, the result of a request of `kind`, until the batch is published. If
+  // `awaits_removal` is true, keeps it until the compaction has ended. REQUIRES: item.waiter.
+  void QueueReply(ApplyItem& item, uint32_t kind, Reply&& reply, bool awaits_removal);
+  // Keeps clients from seeing the effect of a request of `kind` before they can see the keys that
+  // go with it.
   void OrderBehindKeys(uint32_t kind);
   void TrackCompaction(MonoTime now);
   void WarnOfSlowApply(const DecodedEntry& entry, Index index, std::chrono::nanoseconds took);
@@ -144,7 +150,8 @@ class Applier : public Task {
 
   // Defined in applier_install.cc.
   void Install(PreparedStore& prepared);
-  // Moves the store, users, leases and members out of `prepared`, and makes them visible to readers.
+  // Moves the store, users, leases and members out of `prepared`, and makes them visible to
+  // readers.
   void AdoptState(PreparedStore& prepared);
   bool Park();
   void Unpark();
