@@ -1,3 +1,4 @@
+// The main loop of Applier. applier.h states the invariants I1 to I5.
 #include "member/apply/applier.h"
 
 #include <algorithm>
@@ -21,10 +22,14 @@ namespace {
 // The delay before retrying a compaction step that made no progress. A step makes no progress while
 // a reader still needs the revisions that the step would remove.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
-// The index may grow by this fraction of its budget while a compaction takes its pauses.
+// The key index may grow by this fraction of its budget while a compaction takes its pauses. Beyond
+// that, entries wait for the compaction. Without any slack, every compaction of a store at its
+// memory limit would stop all writes.
 constexpr int64_t kBudgetToCompactionSlackRatio = 8;
 // A smaller result takes hardly more memory than its call, for which the connection has paid.
 constexpr size_t kUnchargedReplyBytesMax = 4 << 10;
+// How often the applier looks whether the event loops have taken over the results that hold it up.
+// An event loop needs only a moment for that, so a longer interval would mostly add latency.
 constexpr std::chrono::milliseconds kReplyRecheck{1};
 
 }  // namespace
@@ -43,6 +48,8 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
       pinned_hash_(hash_),
       pinned_conf_(std::make_shared<raft::ConfState>(p_.conf_state)) {
   p_.state.expansion = &expansion_;
+  // A large write, such as a range delete, moves its changes to the backend in steps. Each step is
+  // hashed now, because its changes will have left `batch_` when the entry ends.
   p_.state.on_step = [this](const backend::WriteBatch& before) {
     hash_.AddStep(applying_, before, std::exchange(unhashed_from_, batch_.count()));
     batch_entries_ = kBatchEntriesMax;  // The batch ends with this entry.
@@ -74,29 +81,42 @@ bool Applier::RunOnce() {
     popped_.clear();
     any = true;
   }
+  // The applier stops for a faulty store, but only with nothing half done. A configuration change
+  // that the Raft core already has must be finished first. After a fatal error, the last batch may
+  // be unwritten.
   if (!c_.shared.repair.may_lead_and_apply() && !conf_wait_ && !c_.shared.fatal.raised()) {
     expansion_.StopWaiting();
     return Park() || any;
   }
   if (compacting_) {
-    // A member that catches up gets entries which the others accepted only after their compaction
-    // had freed the memory.
+    // Let A and B compact, and then accept writes into the freed memory. C catches up later, and
+    // gets the compaction and those writes at once. If C applied them during the pauses of its
+    // compaction, it would hold both the old and the new versions, and could run out of memory.
     const bool lacks_memory =
         HasMore() && p_.state.store.View().index_size().memory_bytes > compaction_memory_max_;
     const MonoTime now = c_.clock.Now();
-    if ((lacks_memory || now >= next_compaction_step_) && CompactStep(now) &&
-        (lacks_memory || (now > next_compaction_step_ && HasMore()))) {
-      return true;
+    const bool step_is_due = lacks_memory || now >= next_compaction_step_;
+    if (step_is_due && CompactStep(now)) {
+      // If the next step is due already, the compaction is behind (see CompactionPace). With only
+      // one step for each batch, it would fall further behind under a steady load.
+      const bool is_behind = now > next_compaction_step_ && HasMore();
+      if (lacks_memory || is_behind) {
+        return true;  // The next step goes before the waiting entries.
+      }
     }
   }
-  while (!pending_.empty() && !conf_wait_ && !Full() && !c_.shared.fatal.raised() &&
-         (!expansion_.waiting() || c_.clock.Now() >= expansion_.retry_at())) {
+  // No item may overtake a configuration change, or an entry that waits for disk space (I1).
+  const auto is_paused = [this] {
+    return conf_wait_ || (expansion_.waiting() && c_.clock.Now() < expansion_.retry_at());
+  };
+  while (!pending_.empty() && !Full() && !c_.shared.fatal.raised() && !is_paused()) {
     ApplyItem item = std::move(pending_.front());
     pending_.pop_front();
     HandleItem(std::move(item));
     any = true;
   }
-  // Nothing wakes this task when an event loop has taken over the replies.
+  // The remaining items may wait for RepliesPileUp() to end. Nothing wakes this task when an event
+  // loop has taken over the replies, so it sets a timer.
   const bool held_up = !pending_.empty() && !conf_wait_ && !expansion_.waiting();
   recheck_replies_at_ = held_up ? c_.clock.Now() + kReplyRecheck : kNever;
   Commit();
@@ -107,8 +127,10 @@ bool Applier::Full() const {
   return batch_.bytes() >= kBatchBytesMax || batch_entries_ >= kBatchEntriesMax || RepliesPileUp();
 }
 
-// A small request can have a large result. The event loops take over results whether or not the
-// clients read them, so only a busy event loop makes the applier wait.
+// A small request can have a large result, such as a delete with prev_kv. An applier that is faster
+// than the event loops would pile up such results until the memory is exhausted, so it waits while
+// they exceed their budget. The event loops take over results whether or not the clients read them.
+// A slow client therefore cannot stop the applier.
 void Applier::ChargeReply(Reply& reply) {
   const size_t bytes = std::visit(
       [](const auto& result) -> size_t {
@@ -142,6 +164,8 @@ void Applier::HandleItem(ApplyItem&& item) {
 }
 
 void Applier::HandleReads(std::unique_ptr<ReadBatch> reads) {
+  // Even a read whose index is applied waits for SendReplies(), because the entry at that index may
+  // be in the current batch, which readers cannot see yet.
   bool is_applied = reads->index <= last_.index;
   MS_PLANT(kReadBeforeApply, is_applied = true);
   if (is_applied) {
@@ -169,17 +193,22 @@ void Applier::StartOfTerm(Term term) {
     const lease::Time grace = std::max(c_.options.deposed_leader_max(), Leadership::kSilenceMax);
     p_.state.lessor.Promote(term, saw_other_voters_ ? grace : lease::Time(0), c_.clock.Now());
   }
-  // The new leader renews leases without clearing the hints of its predecessor.
+  // A hint tells the next leader the remaining TTL of a lease (docs/internals/leases.md). The new
+  // leader renews leases without clearing the hints of its predecessor. If this member kept them
+  // and became the leader later, it would expire a renewed lease too early.
   p_.state.lessor.DropHints();
 }
 
 void Applier::HandleEntry(ApplyItem&& item) {
   MS_CHECK_EQ(item.entry.index, last_.index.Next());
   if (batch_entries_ == 0) {
+    // Watch events are built only if somebody watches. The choice cannot change within a batch.
     p_.state.store.KeepEvents(p_.hub.has_open_streams());
   }
   applying_ = item.entry.id();
   unhashed_from_ = batch_.count();
+  // A configuration change pauses the applier, and readers see the new members at once. So the
+  // earlier entries are published first (I5).
   if (item.entry.is_conf_change()) {
     Commit();
     MS_FAILPOINT(beforeApplyOneConfChange);
@@ -193,8 +222,10 @@ void Applier::HandleEntry(ApplyItem&& item) {
   } else {
     forget_hash = ApplyRequest(item);
     if (expansion_.waiting()) {
+      // The entry lacks disk space and has had no effect. It is tried again before any other.
       return pending_.push_front(std::move(item));
     }
+    // Startup compares this checksum with the WAL, to notice a store and a WAL of different logs.
     batch_.set_last_entry({item.entry.index, Crc32c(item.entry.data.view())});
   }
   if (c_.shared.fatal.raised()) {
@@ -240,6 +271,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (decoded) {
     OrderBehindKeys(entry.kind);
   }
+  // Both of the last two steps can write to the disk, and that can fail.
   if (c_.shared.fatal.raised()) {
     if (item.waiter) {
       item.waiter->responder.Send(Error::kStopped);
@@ -307,7 +339,10 @@ void Applier::QueueReply(ApplyItem& item, uint32_t kind, Reply&& reply, bool awa
       .push_back({*std::move(item.waiter), std::move(reply)});
 }
 
-// Only the keys are read through a view. Readers see all other state as soon as it changes.
+// Keeps I5. Readers see the keys through a view, which changes at the end of a batch. They see all
+// other state as soon as it changes. Let one entry delete a secret, and let the next one allow a
+// user to read that key. If both were in one batch, the user could read the deleted secret. So the
+// keys are published first. A revocation deletes keys itself, and uses RevocationBarrier instead.
 void Applier::OrderBehindKeys(uint32_t kind) {
   if (kind == static_cast<uint32_t>(RequestKind::kLeaseRevoke)) {
     return revocations_.Close();
@@ -325,6 +360,8 @@ void Applier::TrackCompaction(MonoTime now) {
   if (!std::exchange(compacting_, p_.state.store.compacting())) {
     compaction_began_ = now;
     const int64_t budget = c_.options.budgets.index_bytes;
+    // An index that is already above its budget gets the same slack. Otherwise all entries would
+    // wait from the first step on.
     compaction_memory_max_ = std::max(budget, p_.state.store.View().index_size().memory_bytes) +
                              budget / kBudgetToCompactionSlackRatio;
   }
@@ -357,6 +394,7 @@ void Applier::WarnOfSlowApply(const DecodedEntry& entry,
 // ---- Finishing a batch
 
 void Applier::Commit() {
+  // An entry without changes is written too (I4).
   if (last_.index != written_.index || !batch_.empty()) {
     if (!compactions_begun_.empty()) {
       MS_FAILPOINT(compactBeforeCommitScheduledCompact);
@@ -375,7 +413,7 @@ void Applier::Commit() {
     written_ = last_;
     Publish();
   }
-  revocations_.Open(Error::kOk);
+  revocations_.Open(Error::kOk);  // Readers now see that the keys of the revoked leases are gone.
   SendReplies();
 }
 
@@ -392,6 +430,8 @@ void Applier::Publish() {
   MS_FAILPOINT(beforeWritebackBuf);
   {
     MutexLock lock(pin_mu_);
+    // The callback runs before readers see the batch (I3). It also announces a compaction, so that
+    // watchers that are a little behind can still get the compacted events.
     p_.state.store.Publish([this](std::vector<mvcc::EventBatch>&& events) {
       p_.hub.Publish(std::move(events), p_.state.store.revision());
       if (!compactions_begun_.empty()) {
@@ -430,6 +470,8 @@ void Applier::PublishProgress() {
     // that decision until it has applied an entry of its own term, as may just have happened.
     c_.shared.timer.Wake();
   }
+  // The applied index comes after the revision and the term. A thread that has waited for an index
+  // must not then read the revision of an earlier one.
   c_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
   c_.shared.raft.Wake();
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
@@ -486,6 +528,7 @@ bool Applier::CompactStep(MonoTime now) {
       MS_FAILPOINT(compactBeforeSetFinishedCompact);
     }
     MS_FAILPOINT(compactBeforeCommitBatch);
+    // A step is no Raft entry, so it leaves the applied index as it is.
     if (!Write(written_)) {
       return false;
     }
@@ -504,6 +547,8 @@ bool Applier::CompactStep(MonoTime now) {
     next_compaction_step_ = end + kCompactionRetry;
   }
   compacting_ = p_.state.store.compacting();
+  // As in etcd, --compaction-sleep-interval adds a pause after every --compaction-batch-limit
+  // removed versions. It lets an operator slow the compaction down further.
   if (const int64_t limit = c_.options.compaction_batch_limit;
       compacting_ && c_.options.compaction_sleep_interval.count() > 0 &&
       p_.state.store.entries_removed() / limit != removed_before / limit) {
@@ -553,6 +598,7 @@ std::optional<raft::SnapshotMeta> Applier::MetaAt(Index index) {
   const auto term = std::prev(term_starts_.upper_bound(index.value()));
   const auto conf = std::prev(conf_history_.upper_bound(index.value()));
   raft::SnapshotMeta meta{*conf->second, index, term->second};
+  // No later call asks for a lower index. Without this, the two maps would grow forever.
   term_starts_.erase(term_starts_.begin(), term);
   conf_history_.erase(conf_history_.begin(), conf);
   return meta;

@@ -9,9 +9,10 @@
 //             I2 The effect of an entry depends only on the entry and on the state before it.
 //             I3 Each batch goes through these steps in order: write to the backend, pass the watch
 //                events to watch::Hub, make the changes visible to readers, advance the applied
-//                index, send the replies.
+//                index, send the replies. A client that has its reply can therefore read its write,
+//                and a client that has read a revision can watch from it.
 //             I4 Every entry advances the applied index in the backend, even if it changes nothing
-//                else.
+//                else. A flush then covers it, so that the WAL before it can be deleted.
 //             I5 No client learns of a revocation, or of a change to users, alarms or members,
 //                before readers see the keys as of that entry.
 // Threads     RunOnce() and NextWake() run on the apply thread. The owner calls FailAll() after
@@ -21,7 +22,7 @@
 //             While a damaged or diverged store is being replaced, the applier fails all waiting
 //             requests. It saves the committed entries and later applies them to the new store.
 // Limits      A batch is bounded by kBatchBytesMax and kBatchEntriesMax. Compaction runs in steps
-//             that use at most a quarter of the apply thread's time.
+//             between the batches, at the pace that CompactionPace sets.
 #pragma once
 
 #include <atomic>
@@ -58,7 +59,8 @@ class ApplyEvents {
   // A write has taken the store beyond its quota.
   virtual void OnOverQuota() = 0;
   virtual void OnCompactionBegun(CompactionBegun begun) = 0;
-  // The applier is about to apply `entry`, which publishes a member's client URLs.
+  // The applier is about to apply `entry`, which publishes a member's client URLs. The first such
+  // entry determines the lineage ID, which must be on disk before the entry takes effect.
   virtual void BeforePublish(std::string_view entry) = 0;
   virtual void OnMembersChanged() = 0;
   // This member has been removed from the cluster.
@@ -103,6 +105,8 @@ class Applier : public Task {
   // Fails all requests that are waiting in the applier with `error`.
   void FailAll(Error error);
 
+  // A batch ends once its changes have this size. A larger batch would need fewer writes to the
+  // backend, but would take more memory and delay its first reply.
   static constexpr size_t kBatchBytesMax = 1 << 20;
   // Maximum number of Raft entries in one batch. Replies are sent only at the end of a batch, so a
   // larger batch would leave the network threads and the clients idle for too long.
@@ -168,8 +172,10 @@ class Applier : public Task {
   void FailWaiting(Error error);
   // Returns true if the step has made progress.
   bool CompactStep(MonoTime now);
+  // Counts a large result in `reply_bytes_` until an event loop has taken it over.
   void ChargeReply(Reply& reply);
   bool RepliesPileUp() const { return *reply_bytes_ > c_.options.budgets.reply_bytes; }
+  // Returns true if the current batch must take no further entry.
   bool Full() const;
   // Updates the learner flag, the metrics and other state that is derived from the membership.
   // Called at startup, after a membership change, and after a snapshot is installed.

@@ -21,6 +21,10 @@ void Applier::BeginConf(ApplyItem&& item) {
   // The bytes of the context belong to the entry, so the view stays valid.
   wait.change = {static_cast<membership::ChangeType>(effect->type), effect->node_id,
                  effect->context.view()};
+  // The change was valid when it was proposed, but an earlier entry may have removed the member or
+  // taken its URL since. Every member validates it against the same state, so all decide alike. As
+  // in etcd, a refused change still goes to the Raft core, but without a member ID, so that it
+  // changes nothing there either.
   wait.refusal = p_.state.cluster.Validate(wait.change);
   if (wait.refusal != Error::kOk) {
     effect->node_id = raft::kNoMember;
@@ -51,6 +55,8 @@ bool Applier::FinishConf() {
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
   if (state.ok() && *state != conf_state_) {
+    // The places (raft/places.cc) can change although the member list does not, so they are stored
+    // here and not in ApplyMembership(). A restart would otherwise forget them.
     if (state->places != conf_state_.places) {
       backend::PutBucketEntry(batch_, kMetaBucket, kPlacesKey, raft::PlacesToJson(state->places));
     }
@@ -74,6 +80,7 @@ bool Applier::FinishConf() {
     reply.body = MembersResult{wait.change.id, p_.state.cluster.view()};
     pending_replies_.push_back({*std::move(wait.item.waiter), std::move(reply)});
   }
+  // The change is published at once, because readers already see the new member list.
   Commit();
   return true;
 }
@@ -81,6 +88,7 @@ bool Applier::FinishConf() {
 void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state) {
   p_.state.cluster.Apply(wait.change, batch_);
   if (wait.change.type == membership::ChangeType::kRemoveNode) {
+    // The alarms of a member that is gone would otherwise keep blocking the writes of the others.
     p_.state.alarms.DropMember(wait.change.id, batch_);
   }
   const std::shared_ptr<const membership::View> view = p_.state.cluster.view();

@@ -50,12 +50,15 @@ bool Applier::Park() {
         parked_.push_back(std::move(item));
         break;
       case ApplyItem::Kind::kReads:
+        // FailWaiting() fails these reads, because a faulty store must not answer them.
         reads_waiting_.emplace(item.reads->index.value(), std::move(item.reads->reads));
         break;
       case ApplyItem::Kind::kLeadership:
+        // A member that has stepped down must stop expiring leases, even now.
         HandleLeadership(item.leads, item.term);
         break;
       case ApplyItem::Kind::kInstall:
+        // The remaining items belong after the new store, and are left to the normal loop.
         FailWaiting(Error::kStoreFault);
         Install(*item.prepared);
         return true;
@@ -129,6 +132,7 @@ void Applier::AdoptState(PreparedStore& prepared) {
 }
 
 void Applier::Install(PreparedStore& prepared) {
+  // The installation may wait long for other threads, so the health check allows it more time.
   c_.shared.health.installing = true;
   const absl::Cleanup installed = [this] { c_.shared.health.installing = false; };
   const bool was_parked = c_.shared.repair.apply_stopped();
@@ -144,6 +148,8 @@ void Applier::Install(PreparedStore& prepared) {
   const int64_t old_revision = p_.state.store.revision();
   const auto old_cluster = p_.state.cluster.view();
   const raft::SnapshotMeta& meta = prepared.meta;
+  // The applied index never goes back (I1). Only the copy that replaces a faulty store may be at
+  // the same index, as it is in an idle cluster.
   MS_CHECK(meta.index > last_.index || (was_parked && meta.index == last_.index));
   LogApplyingSnapshot(last_.index, meta);
   AdoptState(prepared);
@@ -166,8 +172,12 @@ void Applier::Install(PreparedStore& prepared) {
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
   TrackCompaction(c_.clock.Now());
-  if (!was_faulty && p_.state.store.revision() >= old_revision &&
-      LacksQuotaChanges(*p_.state.cluster.view(), *old_cluster)) {
+  // etcd skips the entries that change the prefix quotas (member/space/quota_table.h). Let the
+  // leader A run etcd, and let it send a snapshot to B. B would lose the quotas that it has
+  // applied, so it keeps its own table if that is newer. It does not trust the table of a store
+  // that was faulty, or that the drop in the revision has shown to have diverged.
+  const bool trusts_old_store = !was_faulty && p_.state.store.revision() >= old_revision;
+  if (trusts_old_store && LacksQuotaChanges(*p_.state.cluster.view(), *old_cluster)) {
     p_.state.cluster.SetQuotaTable(old_cluster->quota_table, batch_);
     if (!Write(last_)) {
       return;

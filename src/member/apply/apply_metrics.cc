@@ -74,6 +74,7 @@ void ApplyMetrics::Count(const mvcc::Store::Counts& counts) {
     txns.Add();
   }
   const auto add = [](auto& metric, int64_t n) {
+    // Most counts of a request are 0, and need no update of a shared counter.
     if (n != 0) {
       metric.Add(static_cast<double>(n));
     }
@@ -102,6 +103,8 @@ void ApplyMetrics::ShowCluster(std::shared_ptr<const membership::View> view, Mem
           .Set(view->Find(id) != nullptr ? 1 : 0);
     }
   };
+  // Visit the previous membership too. The gauges of a removed member and of the old cluster
+  // version would otherwise stay at 1.
   if (shown_cluster_ != nullptr) {
     show(*shown_cluster_);
   }

@@ -21,6 +21,7 @@ namespace mainstay::member {
 
 class CompactionHashes {
  public:
+  // The same number as in etcd. A member that is a few compactions behind can still be compared.
   static constexpr size_t kKept = 10;
 
   // Stores the HashKV result for one compaction. `generation` is the value that generation()

@@ -1,3 +1,4 @@
+// expansion_guard.h explains what an expansion is, and why the applier waits for it.
 #include "member/apply/expansion_guard.h"
 
 #include <algorithm>
@@ -25,6 +26,7 @@ int64_t ExpansionGuard::Of(const mvcc::PutRequest& put) const {
 }
 
 int64_t ExpansionGuard::Of(const mvcc::DeleteRangeRequest& range) const {
+  // The request's own size covers the tombstone of a single key.
   return range.range_end.empty()
              ? 0
              : TombstoneBytes(store_.View().UsageOf({range.key, range.range_end}));
@@ -45,22 +47,30 @@ int64_t ExpansionGuard::Of(LeaseId lease) const {
 
 bool ExpansionGuard::Fits(int64_t bytes) {
   const int64_t unit = c_.options.disk_unit();
+  // Reading the free space is a system call, which every small revocation should not have to pay
+  // for. Up to half a unit passes unchecked, and each check below leaves that much space for it.
   if (!waiting() && unchecked_bytes_ + bytes < unit / 2) {
     unchecked_bytes_ += bytes;
     return true;
   }
   unchecked_bytes_ = 0;
-  // The later entries in the log were promised their space, and so was the current batch.
+  // The later entries in the log were promised their space, and so was the current batch. Dividing
+  // by DiskCostOf(1) turns the cost of those entries back into their size.
   const int64_t needed = bytes + UnwrittenBytesOf(store_) + unit / 2 +
                          (disk_.logged.load() - disk_.applied.load()) / DiskCostOf(1);
+  // What the backend holds in memory will take disk space at its next flush.
   const auto unflushed = static_cast<int64_t>(stores_.backend()->unflushed_bytes());
   const int64_t missing = needed - FreeBytesOf(c_.files, c_.member_dir);
   if (missing + unflushed <= 0) {
+    // The disk plan predates this write, so new entries must find its space charged.
     disk_.expanded += bytes;
     StopWaiting();
     return true;
   }
   disk_.apply_wanted.store(needed);
+  // Flush first, because that replaces the estimate for the unflushed data by its real size. Ask
+  // for the ballast only if it can close the gap. Otherwise it would be spent in vain, and the
+  // member needs it to start on a full disk.
   if (unflushed > 0) {
     stores_.backend()->RequestFlush();
   } else if (missing < kBallastUnits * unit) {

@@ -1,6 +1,11 @@
 // ExpansionGuard makes the applier wait for disk space before a request that writes more than its
-// own size: a put with ignore_value, a range delete or a lease revocation. DiskGuard cannot charge
-// that "expansion", because it depends on the store.
+// own size: a put with ignore_value, a range delete or a lease revocation. DiskGuard charges each
+// entry by its size when it enters the log. It cannot charge this "expansion", which depends on the
+// store at the time when the entry is applied.
+//
+// Let a client of A delete a million keys with a request of 50 bytes. The entry fits the almost
+// full disk of B, but its tombstones do not. B cannot refuse a committed entry. Without the wait,
+// its write would fail, it would exit, and it would meet the same entry after every restart.
 //
 // Invariants  I1 The estimates do not exceed what SpaceGate charges for the same store. So a member
 //                does not wait for a request that it has admitted, unless it has since lost space.
@@ -26,6 +31,7 @@ class ExpansionGuard {
   template <class Request>
   bool Admit(const Request& request) {
     const int64_t bytes = Of(request);
+    // A retry always calls Fits(), which ends the wait.
     return (bytes == 0 && !waiting()) || Fits(bytes);
   }
   // Returns true if the last request was not admitted.

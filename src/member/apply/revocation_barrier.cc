@@ -1,3 +1,5 @@
+// revocation_barrier.h explains what the barrier prevents. All responses are sent outside the lock,
+// because a Responder can run a callback that calls Pass() again.
 #include "member/apply/revocation_barrier.h"
 
 #include <utility>
@@ -10,6 +12,7 @@ void RevocationBarrier::Pass(Responder responder) {
   Error outcome = Error::kOk;
   {
     MutexLock lock(mu_);
+    // The limit keeps clients from piling up requests, and memory, during a long revocation.
     if (closed_ && waiting_.size() < kReadsPendingMax) {
       waiting_.push_back(std::move(responder));
       return;

@@ -1,3 +1,4 @@
+// state_hash.h explains the samples, and why members compare the growth of their sums.
 #include "member/apply/state_hash.h"
 
 #include <algorithm>
@@ -22,12 +23,15 @@ constexpr char kRevisionSpace = 'r';
 // follows them, and is skipped because that checksum already covers it.
 constexpr size_t kRevisionEntryHeaderBytes = 8;
 
+// The hash only has to notice accidents, and it runs for every change. So it is a fast
+// multiplicative hash and not a cryptographic one. Any change to it needs a new kVersion.
 uint64_t Mix(uint64_t hash, uint64_t word) {
   hash = (hash ^ word) * 0x9E3779B97F4A7C15;
   return hash ^ (hash >> 32);
 }
 
 uint64_t Mix(uint64_t hash, std::string_view bytes) {
+  // The size goes first, so that moving bytes from a key to its value changes the hash.
   hash = Mix(hash, bytes.size());
   if (bytes.size() < 8) {
     uint64_t word = 0;
@@ -80,6 +84,7 @@ Coverage CoverageOf(std::string_view entry_key) {
 }  // namespace
 
 StateHash::StateHash(const backend::AppliedPosition& found) : last_(found.index) {
+  // The metadata holds the version, the sum, and one sample from each of three ring buffers.
   if (found.metadata[0] == kVersion) {
     sum_ = found.metadata[1];
     for (size_t i = 2; i < found.metadata.size(); ++i) {
@@ -192,6 +197,8 @@ std::optional<HashSummary> DecodeHashSummary(std::string_view bytes) {
     return std::nullopt;
   }
   const uint64_t count = word();
+  // A sample has 16 bytes, and a compaction has 24. The bytes come from a peer, so their size is
+  // checked before word() reads them. The division keeps a huge count from overflowing.
   if (count > bytes.size() / 16 || (bytes.size() - 16 * count) % 24 != 0) {
     return std::nullopt;
   }
@@ -315,10 +322,13 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
       if (groups.size() < 2) {
         continue;
       }
+      // Report the first range with a difference, unless a later one is the first to show who is
+      // wrong.
       if (out.to == Index(0) || (right != groups.end() && wrong.empty())) {
         out.after = table.index(after);
         out.to = table.index(to);
       }
+      // Without a quorum for one result, the larger group could be the wrong one.
       if (right == groups.end()) {
         continue;
       }
@@ -349,10 +359,12 @@ std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
     std::map<uint32_t, size_t> votes;
     for (const HashReport& report : others) {
       for (const mvcc::ReadView::KvHash& theirs : report.summary.compactions) {
+        // A hash covers the revisions since the previous compaction. Healthy members have different
+        // hashes unless both ends of that range are equal.
         const bool same_revisions = theirs.hash_revision == mine.hash_revision &&
                                     theirs.compact_revision == mine.compact_revision;
-        if (report.votes && same_revisions && theirs.hash != mine.hash &&
-            ++votes[theirs.hash] >= quorum) {
+        const bool votes_against = report.votes && same_revisions && theirs.hash != mine.hash;
+        if (votes_against && ++votes[theirs.hash] >= quorum) {
           return mine.hash_revision;
         }
       }

@@ -62,7 +62,8 @@ class StateHash {
   // Adds one applied Raft entry to the hash. `id` is the entry's index and term. The entry's writes
   // are the changes in `batch` from position `from` to the end.
   void Add(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
-  // Like Add(), for the writes of one step of a large entry. Add() must follow with the last writes.
+  // Like Add(), for the writes of one step of a large entry. Add() must follow with the last
+  // writes.
   void AddStep(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
   // Discards the checksums of all past Raft indexes, except that of the last applied entry. The
   // applier calls this method when a CORRUPT alarm is disarmed, so that the old mismatch between
@@ -76,12 +77,18 @@ class StateHash {
   HashSamples samples() const;
 
  private:
+  // Members report at different moments, so they are at different indexes, and a comparison needs
+  // two indexes that both have sampled. Each of the kLevels ring buffers holds kSlots samples, and
+  // its step is 2^kLevelBits times that of the buffer before. Members that are close share fine
+  // samples, and members that are billions of entries apart still share coarse ones. More samples
+  // would locate a difference more exactly, but every batch copies them.
   static constexpr size_t kLevels = 6;
   static constexpr int kLevelBits = 6;
   static constexpr size_t kSlots = 8;
   // The first of the ring buffers in `sums_` whose newest checksum is saved across a restart.
   // metadata() saves one checksum each from buffers 2, 3 and 4. Buffer L holds the checksums at
-  // Raft indexes that are multiples of 64^L.
+  // Raft indexes that are multiples of 64^L. The backend has room for only three, and the peers
+  // will have dropped the finer samples of a busy cluster by the end of a restart.
   static constexpr size_t kKeptFrom = 2;
 
   // Saves the current checksum (`sum_`) as the checksum at Raft index `last_`, for later comparison
@@ -94,7 +101,7 @@ class StateHash {
   // checksum at index n * 64^L is in sums_[L][n % kSlots]. The value 0 marks an empty slot.
   std::array<std::array<uint64_t, kSlots>, kLevels> sums_{};
   Index last_;
-  uint64_t sum_ = 1;
+  uint64_t sum_ = 1;  // It does not start at 0, which marks an empty slot.
 };
 
 // The hashes that a member reports to its peers.

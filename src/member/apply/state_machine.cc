@@ -1,3 +1,5 @@
+// etcd members apply the same entries, so each request must have the same effect here as in etcd.
+// That includes the order of the checks and the cases in which a request is ignored (decision D13).
 #include "member/apply/state_machine.h"
 
 #include <optional>
@@ -37,6 +39,7 @@ Error ChangeAuth(RequestKind kind,
                  auth::Store& users,
                  Logins& logins,
                  backend::WriteBatch& batch) {
+  // A login must not outlive its user or its password.
   const auto drop_tokens_if_ok = [&logins](const std::string& user, Error error) {
     if (error == Error::kOk) {
       logins.DropUser(user);
@@ -166,6 +169,8 @@ class Execution : private mvcc::LeaseLookup {
     return result.ok() ? Reply{.body = *std::move(result)} : Reply{.error = result.error()};
   }
 
+  // The proposing member has checked the permission too. An entry before this one may have revoked
+  // it since, so only this check is final.
   Error Authorize(std::span<const Operation> operations) const {
     return s_.authorizer.Check({entry_.header.username, entry_.header.auth_revision}, operations);
   }
@@ -183,6 +188,8 @@ class Execution : private mvcc::LeaseLookup {
         return {.error = error};
       }
     }
+    // This check follows the permission, so that a denied request cannot make the applier wait. It
+    // precedes the first change, because the applier will apply the entry again.
     if (s_.expansion != nullptr && !s_.expansion->Admit(request)) {
       return {};
     }
@@ -236,8 +243,10 @@ class Execution : private mvcc::LeaseLookup {
     for (const etcdserverpb::LeaseCheckpoint& checkpoint : request.checkpoints()) {
       checkpoints.push_back({LeaseId(checkpoint.id()), checkpoint.remaining_ttl()});
     }
+    // etcd stores checkpoints from cluster version 3.6 on. Before that, they are only in memory.
     const bool persist = AtLeast36(s_.cluster.view()->cluster_version);
     s_.lessor.ApplyCheckpoints(checkpoints, persist, now_, batch_, index_);
+    // Hints are never stored, and etcd skips them (docs/internals/leases.md).
     for (const etcdserverpb::LeaseCheckpoint& hint : request.mainstay_hints()) {
       s_.lessor.ApplyHint({LeaseId(hint.id()), hint.remaining_ttl()},
                           Index(request.mainstay_hints_index()));
@@ -249,6 +258,7 @@ class Execution : private mvcc::LeaseLookup {
   Reply ReplaceQuotas() {
     std::optional<std::string> table = QuotaTableAfter(entry_, s_.cluster.view()->quota_table);
     if (!table) {
+      // Another change came first, and this one would undo it.
       return {.error = Error::kCanceled};
     }
     s_.cluster.SetQuotaTable(*std::move(table), batch_);
@@ -339,6 +349,7 @@ class Execution : private mvcc::LeaseLookup {
 
   Reply ChangeUsers() {
     etcdserverpb::InternalRaftRequest request;
+    // Wrap the request again, so that one parse serves all kinds of auth requests.
     if (!wire::Parse(EncodeEntry({}, entry_.kind, entry_.request).view(), &request)) {
       return SkipMalformed(entry_, index_);
     }
@@ -364,6 +375,7 @@ Error ForbiddenBy(const Alarms& alarms, const DecodedEntry& entry) {
   if (alarms.corrupt()) {
     return Error::kCorrupt;
   }
+  // Deletes, revocations and compactions cost nothing. They must pass, or no space could be freed.
   return alarms.no_space() && RequestCost(entry.kind, entry.request) > 0 ? Error::kNoSpace
                                                                          : Error::kOk;
 }
@@ -377,10 +389,13 @@ Reply StateMachine::Apply(const DecodedEntry& entry,
                           ApplyEffects* effects) const {
   MS_CHECK(entry.supported);
   const RequestScope scope = FindRequestKind(entry.kind)->scope;
+  // Other requests pass an alarm. The one that disarms it must, for example.
   const Error forbidden = scope == RequestScope::kKeys ? ForbiddenBy(alarms, entry) : Error::kOk;
   if (forbidden != Error::kOk) {
     return {.error = forbidden, .revision = store.revision()};
   }
+  // The tombstones that the last compaction had to keep do not count. Otherwise an emptied store
+  // could raise the alarm again with its first write.
   const int64_t used = store.logical_bytes() - store.leftover_bytes();
   const bool over = RequestOverQuota(quota_bytes, used, entry.kind, entry.request);
   Reply reply = Execution(*this, entry, index, now, batch, effects).Run();

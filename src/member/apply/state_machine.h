@@ -2,7 +2,8 @@
 // member produces the same result from the same entries.
 //
 // Invariants  I1 The backend entries that a request writes depend only on its Raft entry and on the
-//                state before it.
+//                state before it. Otherwise the members would diverge, and so would a member that
+//                replays its WAL.
 // Threads     Apply() runs on the apply thread.
 // Errors      Errors are returned in the reply. A malformed request has no effect and fails with
 //             kInternal.

@@ -1,3 +1,4 @@
+// The record must follow from the entry alone, so that all members agree on it (write_origin.h).
 #include "member/apply/write_origin.h"
 
 #include "member/request/request_kinds.h"
@@ -20,6 +21,7 @@ std::optional<mvcc::WriteCause> CauseOfWrite(const DecodedEntry& entry) {
                  : kRangeDelete;
     }
     case RequestKind::kLeaseRevoke:
+      // etcd's entries have no client address, so an expiry looks like a client's revocation.
       if (entry.header.proposer == 0) {
         return kLeaseRevokeOrExpiry;
       }
@@ -45,6 +47,7 @@ std::optional<mvcc::WriteOrigin> OriginOfWrite(const DecodedEntry& entry) {
   // The entry for an expired lease names the user root, although no user made the request.
   if (*cause != mvcc::WriteCause::kLeaseExpiry &&
       *cause != mvcc::WriteCause::kLeaseRevokeOrExpiry) {
+    // Without authentication, the name in the client's certificate is all that identifies it.
     origin.user = header.username.empty() ? header.certificate_name : header.username;
     origin.user_from_certificate = header.username.empty() && !header.certificate_name.empty();
   }
