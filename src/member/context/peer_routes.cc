@@ -17,6 +17,7 @@ PeerRoutes::PeerRoutes(std::function<Status()> check_store)
     : check_store_(std::move(check_store)) {}
 
 void PeerRoutes::Add(transport::Route route, Needs needs, Handler handler) {
+  // Serve() takes the first match, so an overlap would silently hide one of the two routes.
   for (const Entry& entry : entries_) {
     MS_CHECK_MSG(!entry.route.Matches(route.path) && !route.Matches(entry.route.path), route.path);
   }
@@ -32,6 +33,7 @@ void PeerRoutes::Serve(PeerCall call) const {
   if (call.request.method != entry->route.method) {
     return call.respond(TextResponse(kHttpMethodNotAllowed, "Method Not Allowed"));
   }
+  // A peer must not copy, or compare itself with, a store that is known to be faulty.
   if (entry->needs == Needs::kHealthyStore) {
     if (const Status status = check_store_(); !status.ok()) {
       return call.respond(TextResponse(kHttpUnavailable, Message(status)));

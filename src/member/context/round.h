@@ -15,7 +15,8 @@
 // A client's request must not wait for the timer thread, and uses a Sequence (sequence.h) instead.
 //
 // Threads     Mailbox::Post() and the callback of a Pending may be called on any thread. Everything
-//             else belongs to the timer thread, or to the member's owner once that thread has ended.
+//             else belongs to the timer thread, or to the member's owner once that thread has
+//             ended.
 // Ownership   A Round owns its coroutine. Destroying it abandons the coroutine, and a result that
 //             arrives later is dropped. The Mailbox must outlive all operations.
 // Limits      The Mailbox holds one item for each operation that has finished.
@@ -44,6 +45,7 @@ class Mailbox {
   // Queues `work`, which never runs if the member stops first. The caller must bound the number of
   // items that it posts.
   void Post(absl::AnyInvocable<void()> work) {
+    // If the queue was not empty, an earlier call has already woken the timer thread.
     if (queue_.Push(std::move(work)) == Queue::PushResult::kPushedFirst) {
       timer_.Wake();
     }
@@ -78,6 +80,7 @@ class [[nodiscard]] Pending {
 
   // Returns the function with which the operation delivers its result.
   auto callback() {
+    // The pointer is weak, so that a late result does not resume a Round that has been destroyed.
     return [&mailbox = mailbox_, weak = std::weak_ptr(state_)](T result) {
       mailbox.Post([weak, value = std::move(result)]() mutable {
         if (const std::shared_ptr<State> state = weak.lock()) {
@@ -125,7 +128,7 @@ class [[nodiscard]] Round {
 
   Round() = default;
   Round(Round&& other) noexcept : coroutine_(std::exchange(other.coroutine_, {})) {}
-  // REQUIRES: !running().
+  // REQUIRES: !running(). Replacing a running round would silently drop its decision.
   Round& operator=(Round&& next) noexcept {
     MS_CHECK(!running());
     std::swap(coroutine_, next.coroutine_);

@@ -1,3 +1,4 @@
+// The rules are etcd's. The applier uses them too, so a difference would make members diverge.
 #include "member/request/authorize.h"
 
 #include <memory>
@@ -8,8 +9,9 @@
 
 namespace mainstay::member {
 
-// Checks one key of the lease in each of the user's ranges, and skips the others in that range. The work
-// therefore does not grow with the number of keys.
+// Checks one key of the lease in each of the user's ranges, and skips the others in that range. The
+// work therefore does not grow with the number of keys. Otherwise each put with a lease of a
+// million keys would stall the applier of every member.
 Error Authorizer::CheckLease(const auth::View& view,
                              const Identity& who,
                              auth::Use use,
@@ -89,10 +91,11 @@ void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out) {
   out->push_back({Access::kWrite, request.key, {}});
   if (request.lease != LeaseId(0)) {
     // A put with a lease also needs write permission for every key that is already attached to the
-    // lease.
+    // lease. As in etcd, a user may attach keys only to a lease that the user could also revoke.
     out->push_back({.access = Access::kWriteLease, .lease = request.lease});
   }
   if (request.prev_kv) {
+    // The response reveals the old value.
     out->push_back({Access::kRead, request.key, {}});
   }
 }
@@ -105,6 +108,7 @@ void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* ou
 }
 
 void Flatten(const mvcc::TxnRequest& request, std::vector<Operation>* out) {
+  // A comparison reveals something about a value, so it counts as a read.
   for (const mvcc::Compare& compare : request.compare) {
     out->push_back({Access::kRead, compare.key, compare.range_end});
   }

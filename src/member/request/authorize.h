@@ -1,6 +1,7 @@
 // Permission checks. A request is flattened into a list of operations, and Authorizer checks each
-// operation against the user's roles. Reads are checked before they run. Writes are checked when
-// their Raft entry is applied.
+// operation against the user's roles. Reads are checked before they run. Writes are checked before
+// they are proposed, and again when their Raft entry is applied, because an entry in between may
+// have revoked the permission.
 //
 // Threads     All methods are thread-safe.
 // Ownership   Authorizer borrows the auth store and the MVCC store.
@@ -71,7 +72,8 @@ class Authorizer {
 };
 
 // Appends the operations of `request` to `out`. For a transaction this includes the compares and
-// both branches, at every nesting level. The keys in `out` point into the request.
+// both branches, at every nesting level. As in etcd, the permission thus does not depend on which
+// branch runs. The keys in `out` point into the request.
 void Flatten(const mvcc::RangeRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out);
 void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* out);

@@ -1,3 +1,5 @@
+// All members must read the same request from an entry, or they would diverge. So the decoder
+// follows etcd even for entries that no correct member writes (decisions D40 and D41).
 #include "member/request/entry_codec.h"
 
 #include <algorithm>
@@ -13,6 +15,8 @@
 namespace mainstay::member {
 namespace {
 
+// The schema must accept exactly the nesting that the store can decode. base/wire/schema.h explains
+// the terms.
 static_assert(wire::kDepthMax == 2 + 2 * mvcc::kTxnDepthMax + 2);
 
 size_t HeaderBodySize(const EntryHeader& h) {
@@ -85,6 +89,9 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
         out->header.certificate_name = r.bytes();
         break;
       default:
+        // Any message in this range of field numbers is a request, even if its type is unknown. A
+        // newer etcd may have applied it, so it must stop this member and not be skipped. Of
+        // several requests, a known one wins, and among those the first in kRequestKinds.
         if (r.type() == WireType::kBytes &&
             r.field() >= static_cast<uint32_t>(RequestKind::kRange) &&
             r.field() < field::log_request::kClientAddress) {
@@ -99,6 +106,7 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
         break;
     }
   }
+  // etcd has a request ID both at the top level and in the header, and prefers the former.
   if (legacy_id != 0) {
     out->header.id = legacy_id;
   }
@@ -108,6 +116,8 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
 bool CanonicalizeRequest(DecodedEntry* entry) {
   const wire::Schema& schema = *EntrySchema().Child(entry->kind);
   const wire::Form form = schema.Inspect(entry->request);
+  // A request that is nested too deeply is not malformed, and etcd members apply it. Skipping it
+  // would make this member diverge, so it counts as unsupported.
   if (form == wire::Form::kCanonical || form == wire::Form::kTooComplex) {
     entry->supported = form == wire::Form::kCanonical;
     return true;
@@ -159,6 +169,7 @@ Buffer WithWallTime(Buffer data, int64_t wall_time_ns) {
   if (!DecodeEntry(data.view(), &entry) || entry.header.wall_time_ns != 0) {
     return data;
   }
+  // Protobuf allows fields in any order, so the time is appended and the other bytes stay the same.
   const auto time = static_cast<uint64_t>(wall_time_ns);
   const size_t size = data.size() + VarintFieldSize(field::log_request::kWallTime, time);
   MutableBuffer out(size);

@@ -37,7 +37,8 @@ Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view re
 // Returns the size in bytes of the payload that EncodeEntry() would produce.
 size_t EncodedEntrySize(const EntryHeader& header, uint32_t kind, std::string_view request);
 
-// Returns the payload `data` with `wall_time_ns` added, if it is a request without a time.
+// Returns the payload `data` with `wall_time_ns` added, if it is a request without a time. A shadow
+// uses this for etcd's entries, so that its history and its backups can be searched by time.
 Buffer WithWallTime(Buffer data, int64_t wall_time_ns);
 
 // The result of DecodeEntry().

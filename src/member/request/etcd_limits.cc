@@ -1,3 +1,4 @@
+// etcd_limits.h explains why these requests must stay out of the Raft log.
 #include "member/request/etcd_limits.h"
 
 #include "base/wire/parse.h"
@@ -16,6 +17,7 @@ Error CheckNameOf(std::string_view bytes) {
 }  // namespace
 
 Error CheckEtcdLimits(RequestKind kind, std::string_view request) {
+  // Only these two requests store a new name. All others fail for a name that does not exist.
   switch (kind) {
     case RequestKind::kAuthUserAdd:
       return CheckNameOf<etcdserverpb::AuthUserAddRequest>(request);

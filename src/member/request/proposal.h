@@ -33,7 +33,8 @@ struct Proposal {
   // An estimate of the stored bytes that applying the request will read (see mvcc::TxnWork).
   int64_t work_bytes = 0;
   // If not 0, the estimate holds only until the store has grown by this many bytes. A request that
-  // is still waiting for its turn then fails with kTooManyRequests.
+  // is still waiting for its turn then fails with kTooManyRequests. Its keys may have been filled
+  // with large values meanwhile, and reading them would stall the applier.
   int64_t growth_bytes_max = 0;
 };
 

@@ -8,6 +8,8 @@
 namespace mainstay::member {
 namespace {
 
+// etcd's estimates for the metadata of a key and of a lease. With other numbers, the same quota
+// would refuse other requests than in etcd.
 constexpr uint64_t kPutOverhead = 256;
 constexpr uint64_t kLeaseOverhead = 64;
 
@@ -15,6 +17,7 @@ uint64_t PutCost(const mvcc::PutRequest& put) {
   return kPutOverhead + put.key.size() + put.value.size();
 }
 
+// Only one branch runs, but it is not known yet which. So the more expensive one counts.
 uint64_t TxnCost(const mvcc::TxnRequest& txn) {
   uint64_t highest = 0;
   for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {

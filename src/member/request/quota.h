@@ -1,5 +1,7 @@
 // Estimates how much a request adds to the store, and checks the estimate against
-// --quota-backend-bytes.
+// --quota-backend-bytes. This is etcd's form of the quota, which raises a stored NOSPACE alarm. A
+// write with a cost above 0 is also what that alarm forbids. member/admission/admission.h says when
+// this form applies.
 //
 // Threads     All functions are thread-safe.
 // Sources     The costs are the same as in etcd, server/storage/quota.go.
@@ -17,7 +19,7 @@ namespace mainstay::member {
 uint64_t RequestCost(uint32_t kind, std::string_view request);
 
 // Returns true if adding `cost` bytes to `used` would reach the quota. A request with cost 0 always
-// fits, and a negative `quota` means no limit.
+// fits, so that a full store can be emptied. A negative `quota` means no limit.
 inline bool OverQuota(int64_t quota, int64_t used, uint64_t cost) {
   return quota >= 0 && cost > 0 &&
          static_cast<uint64_t>(used) + cost >= static_cast<uint64_t>(quota);

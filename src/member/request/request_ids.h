@@ -4,7 +4,8 @@
 //   40 bits  the wall-clock time at startup, in milliseconds
 //    8 bits  a counter, which carries into the time bits when it overflows
 // etcd uses the same layout, so IDs do not collide in a cluster that mixes etcd and Mainstay
-// members.
+// members. The time keeps a restarted member from reusing the ID of an entry that is still in the
+// log, whose result would then go to the wrong request.
 //
 // Threads     All methods are thread-safe.
 #pragma once
@@ -31,7 +32,7 @@ class RequestIds {
     const uint64_t suffix = suffix_.fetch_add(1, std::memory_order_relaxed) + 1;
     return prefix_ | (suffix & ((uint64_t{1} << 48) - 1));
   }
-  // Returns a new lease ID, which is always greater than 0.
+  // Returns a new lease ID, which is always greater than 0, as in etcd. The ID 0 means "no lease".
   LeaseId NextLease() {
     while (true) {
       const auto id = static_cast<int64_t>(Next() & ((uint64_t{1} << 63) - 1));

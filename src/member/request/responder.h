@@ -2,7 +2,8 @@
 // with the request from queue to queue, and the code that holds it must send the reply.
 //
 // Invariants  I1 Every request gets exactly one reply. Sending the reply empties the Responder, and
-//                destroying or overwriting a Responder that is not empty fails a check.
+//                destroying or overwriting a Responder that is not empty fails a check. A forgotten
+//                reply would otherwise leave its call or its coroutine waiting forever.
 // Threads     Any thread may use a Responder, but only one at a time. An error reply may be sent
 //             from inside the call that received the Responder.
 // Ownership   A Responder does not own the ReplySink to which it delivers the reply. The ReplySink

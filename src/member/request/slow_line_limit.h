@@ -1,4 +1,6 @@
-// SlowLineLimit limits the rate of slow-request warnings in the server log.
+// SlowLineLimit limits the rate of slow-request warnings in the server log. One stall makes
+// thousands of requests slow, and a line for each would flood the log of a member that is already
+// struggling.
 //
 // Threads     Admit() is thread-safe. It takes a lock, so call it only for slow requests.
 // Limits      50 warnings are allowed in 10 seconds. Beyond that, a request is logged only if it

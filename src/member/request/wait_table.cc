@@ -9,6 +9,7 @@ namespace mainstay::member {
 
 void WaitTable::Add(Waiter waiter) {
   const uint64_t id = waiter.id;
+  // Most requests have the same timeout, so the newest one usually has the latest deadline.
   deadlines_.emplace_hint(deadlines_.end(), waiter.deadline, id);
   MS_CHECK(by_id_.try_emplace(id, std::move(waiter)).second);
 }
@@ -33,6 +34,8 @@ void WaitTable::TakeExpired(MonoTime now, std::vector<Waiter>* out) {
 void WaitTable::TakeProposedBefore(MonoTime time, std::vector<Waiter>* out) {
   std::vector<uint64_t> ids;
   for (const auto& [id, waiter] : by_id_) {
+    // A request may have waited in a queue, or been proposed again. Its last proposal counts, so
+    // that a leader change does not fail a request that went to the new leader.
     if (std::max(waiter.started, waiter.appended) < time) {
       ids.push_back(id);
     }

@@ -9,6 +9,8 @@
 namespace mainstay::member {
 namespace {
 
+// Together with kQuotasMax, this bounds the size of the quota table, which is exempt from
+// --max-request-bytes.
 constexpr size_t kPatternBytesMax = 1024;
 
 }  // namespace
@@ -46,6 +48,7 @@ double PrefixQuota::Fullness(const mvcc::Usage& usage) const {
 
 Status CheckQuota(const PrefixQuota& quota) {
   const std::string_view pattern = quota.pattern;
+  // The pattern is stored in JSON, which can hold only UTF-8.
   if (pattern.empty() || pattern.size() > kPatternBytesMax || !ValidUtf8(pattern)) {
     return InvalidArgument(
         fmt::format("a quota's pattern must be 1 to {} bytes of UTF-8", kPatternBytesMax));
@@ -55,6 +58,7 @@ Status CheckQuota(const PrefixQuota& quota) {
         "a * in a quota's pattern must be a whole path component that ends with a slash, as in "
         "/tenants/*/");
   }
+  // 0 means "no limit". A quota with two zeros would look like a ban, and allow everything.
   if (quota.bytes < 0 || quota.keys < 0 || (quota.bytes == 0 && quota.keys == 0)) {
     return InvalidArgument("a quota needs a positive limit on bytes, on keys, or on both");
   }

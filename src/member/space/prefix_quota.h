@@ -15,12 +15,16 @@
 
 namespace mainstay::member {
 
+// Every put is matched against all quotas, and every change carries all of them in one Raft entry.
+// This limit bounds both costs.
 inline constexpr size_t kQuotasMax = 256;
 
 // A key pattern is a prefix in which "*" stands for any one path component, as in "/registry/*/".
 // Returns the prefix of `key` that `pattern` matches, or nullopt. The result points into `key`.
 std::optional<std::string_view> MatchKeyPattern(std::string_view pattern, std::string_view key);
-// Returns true if every "*" in `pattern` is a whole path component that ends with a slash.
+// Returns true if every "*" in `pattern` is a whole path component that ends with a slash. Only
+// then does a pattern divide the keys into prefixes that do not overlap. "/a/*" would match both
+// "/a/b" and "/a/bc", and the first would count the keys of the second.
 bool HasValidWildcards(std::string_view pattern);
 
 struct PrefixQuota {
@@ -42,7 +46,8 @@ using PrefixQuotas = std::vector<PrefixQuota>;
 Status CheckQuota(const PrefixQuota& quota);
 
 // Returns true if another quota replaces `quota` for `prefix`. That is the case if its pattern
-// matches exactly the same prefix with fewer wildcards, as "/registry/pods/" does for "/registry/*/".
+// matches exactly the same prefix with fewer wildcards, as "/registry/pods/" does for
+// "/registry/*/". Otherwise no single prefix could be given more than the general limit.
 bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string_view prefix);
 
 }  // namespace mainstay::member

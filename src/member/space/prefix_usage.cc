@@ -1,3 +1,5 @@
+// Clients choose the keys, so there can be millions of prefixes. Every function here therefore
+// bounds its work and its output, and skips over whole prefixes instead of visiting their keys.
 #include "member/space/prefix_usage.h"
 
 #include <algorithm>
@@ -10,9 +12,15 @@
 namespace mainstay::member {
 namespace {
 
+// A key can be very long, and must not bloat a log line or a metric label.
 constexpr size_t kPrintableBytesMax = 256;
+// With this many steps, ListSubgroups() finds every group with 1/128 of the store. That keeps the
+// promise of LargestPrefixes(), which is 1%.
 constexpr size_t kLargestPrefixSteps = 256;
+// A wildcard can match any number of prefixes, but an operator needs only those near their limit.
 constexpr size_t kFullestMax = 20;
+// Keeps one measurement to a few hundred milliseconds. Each quota gets an equal part, so that one
+// pattern with very many prefixes does not hide the other quotas.
 constexpr size_t kPrefixesExaminedMax = 200'000;
 
 // Adds `found` to the quota's fullest prefixes, and drops the emptiest if there are too many.
@@ -61,11 +69,13 @@ QuotaUsage MeasureQuota(const mvcc::ReadView& view,
     }
     const std::optional<std::string_view> prefix = quota.Match(*key);
     if (prefix && !IsOverridden(all, quota, *prefix)) {
+      // The key index also has deleted keys. A prefix with only those is not worth listing.
       if (const mvcc::Usage usage = view.UsageOfPrefix(*prefix); usage.keys > 0) {
         Rank({std::string(*prefix), usage}, &out);
       }
     }
-    // A skipped prefix contains a slash, so it always has a proper range end.
+    // Continue behind the prefix, or else behind this one key. A skipped prefix contains a slash,
+    // so it always has a proper range end.
     const std::string_view skipped = prefix ? *prefix : MismatchedDirectory(quota, *key);
     key = view.FirstKeyFrom(skipped.empty() ? std::string(*key) + '\0' : RangeEndOfPrefix(skipped));
   }
@@ -92,16 +102,18 @@ Subgroup SubgroupOf(const KeySchema& schema, std::string_view parent, std::strin
   // The directory of any other key below the root could contain resources. Groups must not overlap.
   const bool beside_resources =
       resource.empty() && !schema.root().empty() && key.starts_with(schema.root());
+  // The search starts behind the first byte, because the directory "/" would hold almost all keys.
   const size_t slash = key.find('/', std::max<size_t>(parent.size(), 1));
   if (beside_resources || slash == std::string_view::npos) {
+    // A key that was cut off above stands for all keys that begin with those bytes.
     return {key, key.size() < kGroupPrefixBytesMax};
   }
   return {key.substr(0, slash + 1)};
 }
 
-// Walks through the parent's bytes, as ReadView::KeyAtByteOffset() lays them out. The first half of the
-// steps go from one subgroup to the next. The other steps are spread evenly over the remaining bytes, so
-// they cannot miss a subgroup that is larger than the distance between two steps.
+// Walks through the parent's bytes, as ReadView::KeyAtByteOffset() lays them out. The first half of
+// the steps go from one subgroup to the next. The other steps are spread evenly over the remaining
+// bytes, so they cannot miss a subgroup that is larger than the distance between two steps.
 SubgroupList ListSubgroups(const KeySchema& schema,
                            const mvcc::ReadView& view,
                            std::string_view parent,

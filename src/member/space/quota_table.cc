@@ -1,3 +1,4 @@
+// quota_table.h explains why the table travels inside a Range request.
 #include "member/space/quota_table.h"
 
 #include <algorithm>
@@ -32,7 +33,9 @@ Buffer EncodeQuotaRequest(std::string_view mark, const QuotaTable& table) {
   return Buffer::Copy(request);
 }
 
-// Only Mainstay sets `proposer`, and it never proposes a client's Range request.
+// An etcd member may put a client's Range request into the log, and that client could use one of
+// the marks to forge the quotas. Only Mainstay sets `proposer`, and it never proposes a client's
+// Range request.
 bool DecodeQuotaRequest(const DecodedEntry& entry, mvcc::RangeRequest* request) {
   return static_cast<RequestKind>(entry.kind) == kQuotaRequestKind && entry.header.proposer != 0 &&
          mvcc::DecodeRange(entry.request, request) &&
@@ -61,6 +64,7 @@ StatusOr<QuotaTable> DecodeQuotaTable(std::string_view text) {
   for (const Json& item : json["quotas"].Items()) {
     MS_ASSIGN_OR_RETURN(table.quotas.emplace_back(), QuotaFromJson(item));
   }
+  // Version 0 stands for "no table", so no stored table has it.
   if (!json.ok() || table.version == 0 || table.quotas.size() > kQuotasMax) {
     return InvalidArgument("the quota table is malformed");
   }
@@ -90,6 +94,10 @@ std::optional<std::string> QuotaTableAfter(const DecodedEntry& entry, std::strin
   }
   const StatusOr<QuotaTable> next = DecodeQuotaTable(request.range_end);
   const uint64_t current = DecodeQuotaTable(stored).value_or(QuotaTable()).version;
+  // An older table never replaces a newer one. A change must also raise the version: if two
+  // operators edit version 5 at once, both propose version 6, and the second would undo the first.
+  // A repetition does replace the same version. Members that have skipped different changes can
+  // hold different tables under one version, and must end up with the same one (I2).
   if (!next.ok() || next->version < current ||
       (next->version == current && request.key == kChangeMark)) {
     return std::nullopt;

@@ -1,10 +1,13 @@
-// The quota table holds all prefix quotas of a cluster, as one JSON document in the bucket "cluster".
+// The quota table holds all prefix quotas of a cluster, as one JSON document in the bucket
+// "cluster".
 //
 // A change travels through the Raft log as the whole new table, inside a Range request. etcd
 // forwards, stores and skips such an entry. A member therefore lacks the changes that it applied
-// while it ran etcd, until another member repeats its table.
+// while it ran etcd, until another member repeats its table. A new kind of request would instead
+// stop any etcd member that joined later.
 //
-// Invariants  I1 The table affects no other replicated state, and the state hash omits it.
+// Invariants  I1 The table affects no other replicated state, and the state hash omits it. A member
+//                with an outdated table has therefore not diverged.
 //             I2 Members that have applied the same repetition of the newest table agree.
 // Threads     All functions are thread-safe.
 // Sources     Decision D149.

@@ -1,3 +1,4 @@
+// docs/operations/space-details.md describes the reserve and the budgets for operators.
 #include "member/space/space_state.h"
 
 #include <algorithm>
@@ -8,12 +9,21 @@
 namespace mainstay::member {
 namespace {
 
+// Every member's reserve comes on top of the limit. A larger one would keep vital writes going for
+// longer between compactions, but would let a full store grow further beyond its limit.
 constexpr int64_t kLimitToReserveRatio = 16;
 constexpr int64_t kReserveBytesMax = 512 << 20;
+// The leases may take this fraction of the limit, and so may the users and roles. They are accepted
+// even in a full store, so nothing else would keep them from crowding out the keys.
 constexpr int64_t kLimitToSideBudgetRatio = 8;
-// The memory of one lease with its timers. All leases may take a quarter of the index budget.
+// The memory of one lease with its timers. That is four times its size in the store, so leases need
+// a limit on their memory too. They may take a quarter of the index budget.
 constexpr int64_t kLeaseMemoryBytes = 160, kIndexBudgetToLeasesRatio = 4;
 
+// Returns why this member's flags forbid emergency compactions, or "" if they do not. A compaction
+// deletes the history of all members, so each member's flags count. A tiny quota asks for etcd's
+// behavior. A retention says that the operator relies on that history, so the default of
+// --emergency-compaction must not override it.
 std::string_view ObjectionOf(const Options& options) {
   if (!options.emergency_compaction) {
     return "has --emergency-compaction=false";
@@ -34,6 +44,7 @@ SpaceLimits OwnSpaceLimits(const Options& options, const DiskState& disk) {
   const DiskPlan plan = disk.plan.Get();
   return {.quota_bytes = options.quota_bytes() < 0 ? kNoLimit : options.quota_bytes(),
           .disk_limit = plan.disk_limit,
+          // A member that takes no entries reports no space, so that no leader hands over to it.
           .current_disk_limit = disk.verdict.Get().full ? 0 : plan.current_disk_limit,
           .put_cost_max = plan.put_cost_max,
           .retention = options.emergency_retention,
@@ -48,6 +59,8 @@ int64_t SpaceState::store_bytes() const {
 
 Fill SpaceState::FillWith(int64_t quota) const {
   const DiskVerdict others = shared_.disk.verdict.Get();
+  // A write needs this member and a quorum. So the lower of their limits counts, and one small
+  // member outside that quorum limits only its own clients.
   return FillOf(
       store_bytes(), sizes(),
       {.quota_bytes = quota < 0 ? kNoLimit : quota,
@@ -55,6 +68,8 @@ Fill SpaceState::FillWith(int64_t quota) const {
        .index_budget = std::min(options_.budgets.index_bytes, others.quorum_index_budget)});
 }
 
+// Other files can push the disk limit down to 0. The reserve and the side budget have a minimum, so
+// that vital writes, lease grants and changes to users do not end with it.
 int64_t SpaceState::reserve_bytes() const {
   return std::min(std::max(fill().limit, options_.managed_quota_bytes_min) / kLimitToReserveRatio,
                   kReserveBytesMax);
@@ -107,7 +122,8 @@ void SpaceState::OnCompactionUseless(int64_t revision) {
 void SpaceState::AddDemand(SpaceDemand demand) {
   MutexLock lock(mu_);
   demand_.free_bytes = std::max(demand_.free_bytes, demand.free_bytes);
-  // The oldest revision goes first, because a newer one may still be within the retention.
+  // Several parts of the reserve may ask. The one with the oldest write goes first, because the
+  // writes of another may still be within the retention, where no compaction can free them.
   if (demand.revision > 0 &&
       (demand_.revision == 0 || demand.revision_min < demand_.revision_min)) {
     demand_.revision = demand.revision;
@@ -131,11 +147,14 @@ std::shared_ptr<const QuotaTable> SpaceState::quota_table() const {
 }
 
 void SpaceState::LoadQuotas(const std::string& stored) {
+  // This runs after every change to the cluster. An equal table must keep its address, because
+  // QuotaChecker takes a new address for new quotas, and starts its allowances anew.
   if (std::exchange(stored_table_, stored) == stored) {
     return;
   }
   StatusOr<QuotaTable> table = stored.empty() ? QuotaTable() : DecodeQuotaTable(stored);
   if (!table.ok()) {
+    // Quotas only restrict writes, so a bad table is no reason to stop the member.
     MS_LOG(kError, "ignoring the stored prefix quotas; set them again")
         .Error(Message(table.status()));
     table = QuotaTable();

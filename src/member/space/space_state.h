@@ -36,7 +36,8 @@ class SpaceState {
   // ---- Sizes. These methods take no lock.
   //
   // Returns true if the quota works as in etcd, through a stored NOSPACE alarm. fill() then
-  // considers only the disks and the memory.
+  // considers only the disks and the memory. An etcd member enforces the quota by that alarm, and
+  // knows no reserve. For very small quotas, see Options::managed_quota_bytes_min.
   bool quota_raises_alarm() const { return !options_.manages_space() || !supported(); }
   Fill fill() const { return FillWith(quota_raises_alarm() ? -1 : options_.quota_bytes()); }
   // Like fill(), but it always considers the quota.
@@ -57,10 +58,13 @@ class SpaceState {
   // ---- Emergency compaction
   CompactionPolicy compaction_policy() const;
   void SetCompactionPolicy(CompactionPolicy policy);
-  // Returns true if writes may wait for an emergency compaction of a store at `revision`.
+  // Returns true if writes may wait for an emergency compaction of a store at `revision`. They must
+  // not wait for one that is forbidden, cannot be planned yet, or would not help.
   bool MayCompactAt(int64_t revision) const;
-  // Records that no compaction helps as long as the store stays at `revision`.
+  // Records that no compaction helps as long as the store stays at `revision`. Writes then stop
+  // waiting for one, and the first of them changes the revision.
   void OnCompactionUseless(int64_t revision);
+  // Asks for an emergency compaction on behalf of a write. Without a demand, none happens.
   void AddDemand(SpaceDemand demand);
   // Returns the highest demand since the last call.
   SpaceDemand TakeDemand();
@@ -76,7 +80,8 @@ class SpaceState {
   //
   // Returns the prefix quotas, sorted by pattern. The result is never null.
   std::shared_ptr<const PrefixQuotas> quotas() const;
-  // Returns true if there is a prefix quota to enforce. Takes no lock.
+  // Returns true if there is a prefix quota to enforce. None is enforced while a member runs etcd,
+  // because that member's clients could exceed it at will. Takes no lock.
   bool enforces_quotas() const { return has_quotas_.load() && supported(); }
   // Returns the table that holds quotas(). The result is never null.
   std::shared_ptr<const QuotaTable> quota_table() const;

@@ -1,5 +1,6 @@
-// The most disk space that the deletes of a request need. The functions are thread-safe, take O(log n)
-// time for each range, and do not use the disk.
+// The most disk space that the deletes of a request need. A delete writes a tombstone for each key,
+// so a short request can fill a disk that its own size would fit. The functions are thread-safe,
+// take O(log n) time for each range, and do not use the disk.
 #pragma once
 
 #include <algorithm>
@@ -23,6 +24,8 @@ inline int64_t TombstoneBytes(const mvcc::Store& store, const mvcc::TxnRequest& 
                  ? 0
                  : TombstoneBytes(store.View().UsageOf({range.key, range.range_end}));
   });
+  // No key is deleted twice. Without this cap, overlapping ranges could claim more than any disk
+  // has, and the applier would wait for that space forever.
   return bytes == 0 ? 0 : std::min(bytes, TombstoneBytes(store.View().UsageOfPrefix("")));
 }
 

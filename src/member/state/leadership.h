@@ -1,6 +1,10 @@
 // Leadership publishes this member's view of the current leader and term to other threads, and
 // reports whether that view may be out of date.
 //
+// A leader renews leases from its memory, without asking a quorum. Let the leader A be paused or
+// cut off, and let B be elected and revoke a lease. If A still trusted its view, it would tell the
+// client that this lease is renewed. So A first confirms its leadership while it is InDoubt().
+//
 // Threads     RaftDriver calls the setters on the raft thread. Any thread may call the getters,
 //             which take no lock.
 #pragma once
@@ -15,15 +19,19 @@ namespace mainstay::member {
 
 class Leadership {
  public:
-  // How long a leader relies on its last contact with a quorum. A new leader extends all leases by at
-  // least this time. It depends on no flag, because the flags of the members can differ.
+  // How long a leader relies on its last contact with a quorum. A new leader extends all leases by
+  // at least this time, so a renewal by its predecessor within that time is still honored. It
+  // depends on no flag, because the flags of the members can differ. A longer time would delay
+  // expiry after an election, and a shorter one would make more renewals wait for a quorum.
   static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(1);
 
   // Records a change of leader, term or role. `leader` is 0 if no leader is known, and `leads` is
   // true if this member is the leader.
   void Set(MemberId leader, Term term, bool leads, MonoTime now) {
+    // This comes first, so that no reader skips ReadIndex on the strength of an earlier term.
     sole_voter_from_ = Index(0);
     term_ = term;
+    // A failed election does not restart the time, or a long outage would always look short.
     if (leader == MemberId(0) && (has_leader() || leaderless_since_.load() == kNever)) {
       leaderless_since_ = now;
     }
@@ -60,7 +68,8 @@ class Leadership {
   // Returns true if the raft thread has processed a tick recently. Otherwise the thread is stalled,
   // and leader() and term() may be out of date.
   bool Ticking(MonoTime now) const { return now <= ticking_until_.load(); }
-  // Returns true if the raft thread is or was recently stalled, so that it may have missed an election.
+  // Returns true if the raft thread is or was recently stalled, so that it may have missed an
+  // election.
   bool WasStalled(MonoTime now) const { return !Ticking(now) || now < doubt_until_.load(); }
   // Returns true if this leader may have been replaced, because it was stalled or because no quorum
   // has responded for kSilenceMax.
@@ -69,6 +78,8 @@ class Leadership {
   }
 
  private:
+  // A tick can be late on a busy host, which should not count as a stall. Three heartbeats are
+  // still well below the default election timeout of ten.
   static constexpr int kTicksLateMax = 3;
 
   std::atomic<MemberId> leader_;

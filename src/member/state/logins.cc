@@ -1,3 +1,4 @@
+// logins.h describes the steps of a login. The rules and the errors are etcd's.
 #include "member/state/logins.h"
 
 #include <cstring>
@@ -41,6 +42,7 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
       return claims->revision < valid_since ? Error::kAuthOldRevision : Error::kOk;
     }
   } else if (const auto simple = auth::ParseToken(token); simple.has_value()) {
+    // A simple token needs no such check, because the applier drops it with its user or password.
     if (std::optional<std::string> user = tokens_.Use(simple->letters, clock_.Now())) {
       who->username = *std::move(user);
       who->auth_revision = users_.view()->revision;
@@ -65,6 +67,7 @@ ErrorOr<Logins::Login> Logins::Prepare(std::string_view user) {
     return Error::kAuthNotEnabled;
   }
   const auth::Account* const account = view->Find(user);
+  // An unknown user gets the same error as a wrong password.
   if (account == nullptr) {
     return Error::kAuthFailed;
   }
@@ -111,6 +114,8 @@ ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& res
   return Error::kAuthFailed;
 }
 
+// The checks of Prepare() are repeated, because an entry in between may have disabled
+// authentication or deleted the user. The token would otherwise outlive that change.
 ErrorOr<LoginResult> Logins::Apply(std::string_view user, std::string_view letters, Index index) {
   const std::shared_ptr<const auth::View> view = users_.view();
   if (!view->enabled) {
@@ -120,6 +125,7 @@ ErrorOr<LoginResult> Logins::Apply(std::string_view user, std::string_view lette
   if (account == nullptr || account->user.no_password.value_or(false)) {
     return Error::kAuthFailed;
   }
+  // A member that issues JWTs proposes no letters. An empty token must not become valid here.
   if (options_.tokens == TokenKind::kSimple && !letters.empty()) {
     tokens_.Add(std::string(letters), std::string(user), clock_.Now());
   }

@@ -74,17 +74,20 @@ struct Options {
   // from the leader. The member ID and cluster ID then come from this field, and are not computed
   // from `initial_cluster` and `initial_cluster_token`.
   std::optional<JoinedCluster> join{};
-  // If true, this member is a shadow: it follows the cluster and serves reads, but proposes only its
-  // own attributes, and gives no peer its hashes or its store. See member/server/shadow_monitor.h.
+  // If true, this member is a shadow: it follows the cluster and serves reads, but proposes only
+  // its own attributes, and gives no peer its hashes or its store. A fault in it therefore cannot
+  // raise an alarm in the cluster, or spread. See member/server/shadow_monitor.h.
   bool shadow = false;
   // Removes all other members from the cluster at startup. Has no effect if there is no WAL.
   bool force_new_cluster = false;
   // If true, `force_new_cluster` or a restore takes effect although other members have a quorum.
   bool force_despite_quorum = false;
-  // If true, `force_new_cluster` takes effect even if the previous start had it too.
+  // If true, `force_new_cluster` takes effect even if the previous start had it too. Otherwise a
+  // flag that was left in a unit file would remove the other members again at the next restart.
   bool force_always = false;
   // How long a founder or a restored member waits for former peers before it serves
-  // clients. It has no flag. See member/repair/split_guard.h.
+  // clients. Without the wait, it could accept writes as a second cluster beside theirs. It has no
+  // flag. See member/repair/split_guard.h.
   std::chrono::nanoseconds founder_wait{0};
   // If true, this member raises the cluster version when it is the leader and all members support a
   // newer version. After that, members that run an older etcd cannot rejoin.
@@ -122,7 +125,8 @@ struct Options {
   bool emergency_compaction = true;
   // True if the operator has set that flag. Only then does it override a configured retention.
   bool emergency_compaction_explicit = false;
-  // The recent history that an emergency compaction always keeps.
+  // The recent history that an emergency compaction always keeps, so that watchers and paginated
+  // lists that are a little behind can continue.
   std::chrono::nanoseconds emergency_retention = std::chrono::seconds(30);
   // Key patterns that have Protection::kCritical, beside the keys that `key_schema` protects.
   std::vector<std::string> protected_prefixes{};
@@ -165,15 +169,18 @@ struct Options {
   // this many bytes during that wait, their reads fail and the compaction proceeds.
   int64_t reader_growth_bytes_max = 256 << 20;
   // Garbage collection of the value log starts only when it can reclaim at least this many bytes.
+  // It copies live values, which is not worth doing for a small gain.
   int64_t garbage_bytes_min = 64 << 20;
   // An index checkpoint is written only when the key index has at least this many unsaved changes.
+  // A lower number would shorten a startup a little, but would write checkpoints more often.
   int64_t index_changes_min = 200'000;
 
   // Returns the timeout of every proposal and every linearizable read, computed as in etcd.
   std::chrono::nanoseconds request_timeout() const {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
-  // Returns the length of a stall after which a member stops serving. Elections take less time.
+  // Returns the length of a stall after which a member stops serving. An election begins within two
+  // election timeouts, so an ordinary leader change does not count as such a stall.
   std::chrono::nanoseconds lasting_stall() const { return election_timeout * 5 / 2; }
   // Returns the longest time for which a leader can keep acting as leader after losing its quorum.
   // A leader checks its quorum only once per election timeout, so it can take two timeouts to
@@ -185,7 +192,8 @@ struct Options {
   int64_t quota_bytes() const {
     return quota_backend_bytes == 0 ? int64_t{2} << 30 : quota_backend_bytes;
   }
-  // Returns the unit of the thresholds for disk space, which is 1 MB by default.
+  // Returns the unit of the thresholds for disk space, which is 1 MB by default. It follows the
+  // size of a WAL segment, so that a test with small segments can use a small disk.
   int64_t disk_unit() const {
     return std::max<int64_t>(static_cast<int64_t>(wal_segment_bytes / 64), 16 << 10);
   }

@@ -36,6 +36,7 @@ class Published {
       for (size_t i = 0; i < words.size(); ++i) {
         words[i] = words_[i].load();
       }
+      // If a Set() was running or has begun since, the words may come from two different values.
       if (before % 2 == 0 && version_.load() == before) {
         return std::bit_cast<T>(words);
       }

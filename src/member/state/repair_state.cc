@@ -1,3 +1,4 @@
+// The tables in repair_state.h list the phases, and the reasons for their order.
 #include "member/state/repair_state.h"
 
 #include "base/common/check.h"
@@ -15,10 +16,12 @@ void RepairState::Advance(RepairEvent event) {
   switch (event) {
     case kStoreDiverged:
     case kStoreUnreadable:
+      // The cause is stored first, because readers take no lock and look at the phase first.
       diverged_.store(event == kStoreDiverged);
       MS_CHECK(move(store_, kServing, kFenced));
       break;
     case kLeadershipEnded:
+      // A snapshot from the leader may already have ended the repair.
       MS_CHECK(store_ok() || move(store_, kFenced, kParking));
       break;
     case kApplyStopped:
@@ -31,6 +34,7 @@ void RepairState::Advance(RepairEvent event) {
       MS_CHECK(move(store_, kSwitching, kSwitched));
       break;
     case kStoreInstalled:
+      // Such a snapshot can end the repair early, but not while the wal thread switches the store.
       MS_CHECK(store() != kServing && store() != kSwitching);
       store_.store(kServing);
       break;

@@ -19,10 +19,16 @@
 //    kMissing     kLogCaughtUp       raft thread  The member holds its place again.
 //    kCaughtUp    kLogMarkerRemoved  LogRepair    The member may serve clients.
 //
+// The order of the store phases matters. Clients are refused first, so that none reads wrong data.
+// The leadership ends before the applier stops, because a leader that applies nothing could not
+// expire leases. The applier stops before the new store is loaded, so that the old store cannot
+// move past the index of its replacement.
+//
 // An ordinary Raft snapshot from the leader also replaces the store, so kStoreInstalled may occur
 // before kSwitched.
 //
-// Invariants  Advance() checks that each event occurs in the phase listed above.
+// Invariants  Advance() checks that each event occurs in the phase listed above. An event out of
+//             order would mean that two threads disagree about which store is current.
 // Threads     All methods are thread-safe. The getters take no lock.
 #pragma once
 

@@ -44,6 +44,8 @@ class Waker {
   // Schedules the background task (such as the applier) to run again. Does nothing before Open() or
   // after Close().
   void Wake() {
+    // The count rises before the handle is read. Close() therefore either sees this caller, or has
+    // already cleared the handle.
     callers_.fetch_add(1);
     if (TaskHandle* handle = handle_.load()) {
       handle->Wake();
@@ -77,6 +79,7 @@ class Fatal {
     if (!WasRemoved(status)) {
       MS_LOG(kError, "fatal error; this member must stop").Error(Message(status));
     }
+    // The callback runs outside the lock, so that it may use this object.
     if (then) {
       then(status);
     }
@@ -106,7 +109,8 @@ class Fatal {
 struct SharedState {
   // Returns true if a linearizable read may use the store's current view directly, without the
   // ReadIndex protocol. That is safe if this member is the leader and the only voter, and has
-  // applied an entry of its own term.
+  // applied an entry of its own term. No other member can then have committed a write. Before that
+  // entry, the store may still lack writes that were acknowledged before a restart.
   bool ViewIsLinearizable() const {
     const uint64_t from = leadership.sole_voter_from().value();
     return from != 0 && repair.store_ok() && applied_index.load(std::memory_order_acquire) >= from;
@@ -122,9 +126,9 @@ struct SharedState {
   std::atomic<uint64_t> persisted_seq{0};
   std::atomic<uint64_t> wal_bytes{0};       // The size of the entries written since startup.
   std::atomic<uint64_t> wal_last_index{0};  // The last entry written since startup, or 0.
-  // Set whenever the WAL has grown by a quarter of a segment. The timer thread then frees disk space.
-  // Doing so once per second is not enough, because large requests write hundreds of megabytes.
-  // DiskMonitor also sets it while disk space is short.
+  // Set whenever the WAL has grown by a quarter of a segment. The timer thread then frees disk
+  // space. Doing so once per second is not enough, because large requests write hundreds of
+  // megabytes. DiskMonitor also sets it while disk space is short.
   std::atomic<bool> wal_grew{false};
   // ---- Written by the apply thread
   std::atomic<uint64_t> applied_index{0};
@@ -132,11 +136,12 @@ struct SharedState {
   std::atomic<int64_t> revision{1};          // The latest revision that is visible to readers.
   std::atomic<int64_t> store_used_bytes{0};  // The store size that counts against the quota.
   std::atomic<uint64_t> installs{0};         // Number of snapshots installed since startup.
-  // See MemberActivity in member/server/server.h.
+  // See MemberActivity in member/server/server.h. EmergencyCompactor counts the second.
   std::atomic<int64_t> compactions{0}, emergency_compactions{0};
   std::atomic<MonoTime> last_compaction{MonoTime(0)};
   // ---- Written by the timer thread of a shadow
-  // A new entry that arrives before this time was still uncommitted a moment earlier.
+  // Until this time, the shadow is known to be caught up. It then records the arrival of an etcd
+  // entry as the time of the write. While it catches up, that would give old writes a wrong time.
   std::atomic<MonoTime> in_sync_until{MonoTime(0)};
   // ---- Written by the threads that admit or complete a linearizable read
   std::atomic<uint64_t> reads_pending{0};

@@ -1,3 +1,4 @@
+// The rules are etcd's, because the leader of a mixed cluster may run either server.
 #include "member/state/version.h"
 
 #include <algorithm>
@@ -42,15 +43,20 @@ std::optional<Version> DecideClusterVersion(std::optional<Version> current,
   if (!current) {
     return lowest ? lowest : ParseServerVersion(kClusterVersionMin);
   }
+  // The member whose version is unknown may be too old for any change.
   if (!lowest) {
     return std::nullopt;
   }
   if (downgrade_target) {
+    // etcd can read the data of only the next minor version. So the target must be one below both
+    // the cluster and its oldest member. Once it is reached, the version stays there, although the
+    // members that are not replaced yet would allow a higher one.
     const bool possible = *downgrade_target != *current &&
                           IsOneMinorBelow(*downgrade_target, *current) &&
                           IsOneMinorBelow(*downgrade_target, *lowest);
     return possible ? downgrade_target : std::nullopt;
   }
+  // An older member does not lower the version, because the store may use newer features.
   return current->major == lowest->major && *current < *lowest ? lowest : std::nullopt;
 }
 
