@@ -7,7 +7,7 @@
 //    1. The member is a ready voter with a healthy store, and has a leader if the call requires
 //       one.
 //    2. The write fits the quota, if the quota works as in etcd, through a stored NOSPACE alarm. It
-//       does so while a member runs etcd, and if it is below 16 MiB. Otherwise kNoSpace.
+//       does so while a member runs etcd, or if it is below 16 MiB. Otherwise kNoSpace.
 //    3. The request is valid, and a transaction is not too expensive and gets the memory for its
 //       operations. One request could otherwise stall every member's applier.
 //    4. The member is not stalled (StallGuard). Otherwise it sends the client to another member.

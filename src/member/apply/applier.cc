@@ -271,7 +271,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (decoded) {
     OrderBehindKeys(entry.kind);
   }
-  // Both of the last two steps can write to the disk, and that can fail.
+  // BeforePublish() and OrderBehindKeys() can write to the disk. If that has failed, the entry must
+  // not be applied.
   if (c_.shared.fatal.raised()) {
     if (item.waiter) {
       item.waiter->responder.Send(Error::kStopped);
@@ -528,7 +529,7 @@ bool Applier::CompactStep(MonoTime now) {
       MS_FAILPOINT(compactBeforeSetFinishedCompact);
     }
     MS_FAILPOINT(compactBeforeCommitBatch);
-    // A step is no Raft entry, so it leaves the applied index as it is.
+    // A step is not a Raft entry, so it leaves the applied index as it is.
     if (!Write(written_)) {
       return false;
     }

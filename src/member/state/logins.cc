@@ -1,4 +1,4 @@
-// logins.h describes the steps of a login. The rules and the errors are etcd's.
+// logins.h describes the steps of a login. It also lists the errors.
 #include "member/state/logins.h"
 
 #include <cstring>
