@@ -1,1 +1,4 @@
-"""The Python tests and benchmarks. Run one with `tools/dev python FILE`. See tests/harness/README.md."""
+"""The Python tests and benchmarks.
+
+Run one with `tools/dev python FILE`. See tests/harness/README.md.
+"""

@@ -1,14 +1,18 @@
-"""Runs a real kube-apiserver on three members that are killed, paused, partitioned and replaced, one at a time.
+"""Runs a real kube-apiserver on three members that are killed, paused, partitioned and replaced,
+one at a time.
 
-Usage: faults.py --server MAINSTAY --apiserver-dir DIR --work DIR [--minutes 30] [--every 10] [--port N]
+Usage: faults.py --server MAINSTAY --apiserver-dir DIR --work DIR [--minutes 30] [--every 10]
+[--port N]
 
-Clients keep creating and updating objects while one watch follows them. The clients time out after two seconds, like
-controllers that hold a lease, because a request that reached a paused member gets no response. At the end, every
-acknowledged change must be present, and the watch must have seen each object's changes in order.
+Clients keep creating and updating objects while one watch follows them. The clients time out after
+two seconds, like controllers that hold a lease, because a request that reached a paused member gets
+no response. At the end, every acknowledged change must be present, and the watch must have seen
+each object's changes in order.
 
-For each kind of fault, the script prints how long the API server accepted no writes. It exits with status 1 if a
-change was lost or an outage lasted longer than --outage seconds (default 5). It needs root for network namespaces,
-/dev/net/tun and Go. The Go tool in tests/go/crash runs the members and injects the faults.
+For each kind of fault, the script prints how long the API server accepted no writes. It exits with
+status 1 if a change was lost or an outage lasted longer than --outage seconds (default 5). It needs
+root for network namespaces, /dev/net/tun and Go. The Go tool in tests/go/crash runs the members and
+injects the faults.
 """
 
 import argparse
@@ -60,7 +64,10 @@ class Writer(threading.Thread):
 
 
 def follow(api, stop, seen):
-    """Watches all ConfigMaps. When the watch ends, resumes it from the last version, as an informer does."""
+    """Watches all ConfigMaps.
+
+    When the watch ends, resumes it from the last version, as an informer does.
+    """
     version = api.call('GET', MAPS, query={'limit': 1})[1]['metadata']['resourceVersion']
     while not stop.is_set():
         try:
@@ -124,8 +131,8 @@ def main():
         text=True,
     )
     with contextlib.ExitStack() as at_end:
-        # These run in reverse order. Closing stdin tells the fault injector to exit. It gets time to
-        # repair its last fault and remove its network namespaces.
+        # These run in reverse order. Closing stdin tells the fault injector to exit. It gets time
+        # to repair its last fault and remove its network namespaces.
         at_end.callback(cluster.kill)
         at_end.callback(cluster.wait, 120)
         at_end.callback(cluster.stdin.close)

@@ -2,8 +2,9 @@
 
 Usage: kube.py --apiserver-dir DIR --etcd http://127.0.0.1:PORT --work DIR [--port N] [--scale F]
 
-The apiserver directory contains the kube-apiserver binary. --scale 0.1 creates a tenth of the objects, for a quick run.
-The script prints one line per check and exits with status 1 when a check fails.
+The apiserver directory contains the kube-apiserver binary. --scale 0.1 creates a tenth of the
+objects, for a quick run. The script prints one line per check and exits with status 1 when a check
+fails.
 """
 
 import argparse
@@ -26,7 +27,10 @@ EVENT_TTL_S = 10
 
 
 def parallel(work, items):
-    """Returns the list of work(item) for all items, which 16 threads compute. Raises the first exception."""
+    """Returns the list of work(item) for all items, which 16 threads compute.
+
+    Raises the first exception.
+    """
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
         return list(pool.map(work, items))
 

@@ -1,8 +1,10 @@
-"""Makes bad edits under a real kube-apiserver and kube-controller-manager, compacts, and finds and reverts the edits.
+"""Makes bad edits under a real kube-apiserver and kube-controller-manager, compacts, and finds and
+reverts the edits.
 
 Usage: revert.py --bin DIR --apiserver-dir DIR
 
-The directories are those of undelete.py. The script prints one line per check and exits with status 1 when a check fails.
+The directories are those of undelete.py. The script prints one line per check and exits with status
+1 when a check fails.
 """
 
 import argparse
@@ -34,7 +36,10 @@ class Shop(ControlPlane):
         self.request('PATCH', path + '?fieldManager=kubectl-patch', change)
 
     def runs(self, app, image, count):
-        """Returns whether the pods of `app` are as given. Reports them as ready, as a kubelet would."""
+        """Returns whether the pods of `app` are as given.
+
+        Reports them as ready, as a kubelet would.
+        """
         pods = self.request('GET', f'{CORE}/pods?labelSelector=app={app}')['items']
         for pod in pods:
             self.api.call(
@@ -51,7 +56,10 @@ class Shop(ControlPlane):
 
 
 def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: True):
-    """`manifest(version)` returns the object. `settled(version)` returns whether its controller has finished."""
+    """`manifest(version)` returns the object.
+
+    `settled(version)` returns whether its controller has finished.
+    """
     shop.wait(lambda: shop.apply(path, manifest('1.4')))
     shop.wait(lambda: settled('1.4'))
     good, moment = shop.request('GET', path), now()

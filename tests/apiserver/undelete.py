@@ -2,8 +2,9 @@
 
 Usage: undelete.py --bin DIR --apiserver-dir DIR [--encrypt]
 
-The first directory contains Mainstay's binaries, and the second the two Kubernetes binaries. With --encrypt, the API server
-encrypts all resources. The script prints one line per check and exits with status 1 when a check fails.
+The first directory contains Mainstay's binaries, and the second the two Kubernetes binaries. With
+--encrypt, the API server encrypts all resources. The script prints one line per check and exits
+with status 1 when a check fails.
 """
 
 import argparse
@@ -43,7 +44,10 @@ RESOURCES = {
 
 
 class ControlPlane:
-    """One member that writes backups, an API server and a controller manager. Pods stay pending, because there is no node."""
+    """One member that writes backups, an API server and a controller manager.
+
+    Pods stay pending, because there is no node.
+    """
 
     def __init__(self, cluster, kube_dir, encrypt):
         self.cluster, self.kube_dir, self.work = (
@@ -135,7 +139,9 @@ class ControlPlane:
         return wait_until(condition, self.manager.log_tail, timeout=WAIT_S, interval=0.3)
 
     def wait_for_controllers(self, namespace):
-        """Waits until the controllers have handled the current state of each Deployment and of the claim."""
+        """Waits until the controllers have handled the current state of each Deployment and of the
+        claim.
+        """
         path = f'/apis/apps/v1/namespaces/{namespace}/deployments'
         for item in self.request('GET', path)[
             'items'

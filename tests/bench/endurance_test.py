@@ -88,7 +88,9 @@ def part(sample, name):
 
 
 def failures_with_growth(*changes):
-    """Returns the failures of a run in which each given field is multiplied by its factor over the hour."""
+    """Returns the failures of a run in which each given field is multiplied by its factor over the
+    hour.
+    """
     run = good_run()
     for sample in run['sample']:
         for name, field, factor in changes:

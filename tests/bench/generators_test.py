@@ -1,6 +1,7 @@
 """Usage: generators_test.py BIN_DIR
 
-Runs the load generators briefly, and checks their loads and their verification. Asserts nothing about speed.
+Runs the load generators briefly, and checks their loads and their verification. Asserts nothing
+about speed.
 """
 
 import json

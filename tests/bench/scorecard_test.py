@@ -1,7 +1,7 @@
 """Usage: scorecard_test.py BIN_DIR
 
-Runs the scorecard at a tiny scale, and checks its verdicts and its pages. Asserts nothing about speed. The parts that need
-root or a kube-apiserver run only in `tools/dev suite scorecard`.
+Runs the scorecard at a tiny scale, and checks its verdicts and its pages. Asserts nothing about
+speed. The parts that need root or a kube-apiserver run only in `tools/dev suite scorecard`.
 """
 
 import argparse

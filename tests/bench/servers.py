@@ -44,7 +44,8 @@ def say(text):
 def cpu_seconds_of(pid):
     """Returns the user and system time of all threads of a process, in seconds.
 
-    This is the nanosecond counter of /proc/PID/task/*/schedstat, and also includes the threads that have ended.
+    This is the nanosecond counter of /proc/PID/task/*/schedstat, and also includes the threads that
+    have ended.
     """
     return time.clock_gettime(
         ~pid << 3 | 2
@@ -92,7 +93,9 @@ class Bench:
         shutil.rmtree(self.dir)
 
     def certificates(self):
-        """Returns a directory with a CA and the certificates "server", "peer" and "client". Creates them on first use."""
+        """Returns a directory with a CA and the certificates "server", "peer" and "client". Creates
+        them on first use.
+        """
         if self._certificates is None:
             harness.check_output(
                 'mainstayutl', 'cert', 'member', 'bench', '127.0.0.1', cwd=self.dir
@@ -108,7 +111,9 @@ class Bench:
         subprocess.run(['sync', '--file-system', self.dir], check=True)
 
     def device_bytes(self):
-        """Syncs, and returns the bytes that anything has written to the measured device, or None if there is no single device."""
+        """Syncs, and returns the bytes that anything has written to the measured device, or None if
+        there is no single device.
+        """
         self.sync()
         device = self.dir.stat().st_dev
         counters = pathlib.Path(f'/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat')
@@ -124,7 +129,10 @@ class Bench:
 
 
 class Server:
-    """A cluster of one or more members on this machine. The constructor starts nothing. Loads go to the leader."""
+    """A cluster of one or more members on this machine.
+
+    The constructor starts nothing. Loads go to the leader.
+    """
 
     def __init__(self, bench, binary, members=1, tls=False):
         self.bench, self.binary, self.tls = bench, str(binary), tls
@@ -142,7 +150,10 @@ class Server:
         shutil.rmtree(self.dir)
 
     def add_member(self):
-        """Returns a further Member, which is not running yet. With `tls`, it requires mutual TLS from clients and peers."""
+        """Returns a further Member, which is not running yet.
+
+        With `tls`, it requires mutual TLS from clients and peers.
+        """
         member = Member(self.cluster, f'm{len(self.members) + 1}')
         member.binary, member.flags = self.binary, []
         if self.tls:
@@ -194,7 +205,10 @@ class Server:
 
     @staticmethod
     def get(member, path):
-        """Returns the body of an HTTP page, or an empty string if the member does not respond. Raises if TLS is refused."""
+        """Returns the body of an HTTP page, or an empty string if the member does not respond.
+
+        Raises if TLS is refused.
+        """
         try:
             return http_get(member.port, path, member.tls, timeout=5)[1]
         except (OSError, http.client.HTTPException) as error:
@@ -227,7 +241,10 @@ class Server:
         self.start()
 
     def shut_down(self):
-        """Shuts the members down cleanly, with the leader last. Returns their final written_bytes()."""
+        """Shuts the members down cleanly, with the leader last.
+
+        Returns their final written_bytes().
+        """
         for member in reversed(self._leader_first()):
             member.process.terminate()
             # WNOWAIT leaves the process a zombie, whose counters can still be read.
@@ -244,7 +261,9 @@ class Server:
         return sum(cpu_seconds_of(member.process.pid) for member in self.members)
 
     def written_bytes(self):
-        """Returns the bytes that all members have written to files, as the kernel charges them to the processes."""
+        """Returns the bytes that all members have written to files, as the kernel charges them to
+        the processes.
+        """
         return sum(proc_number(member.process.pid, 'io', 'write_bytes:') for member in self.members)
 
     def anonymous_bytes(self):
@@ -254,13 +273,17 @@ class Server:
         )
 
     def space_bytes(self):
-        """Returns the disk space of a data directory without its WAL, and that of the WAL, as the means of the members."""
+        """Returns the disk space of a data directory without its WAL, and that of the WAL, as the
+        means of the members.
+        """
         total = statistics.mean(space_bytes_of(member.dir) for member in self.members)
         wal = statistics.mean(space_bytes_of(member.wal) for member in self.members)
         return total - wal, wal
 
     def settle(self, seconds_max=60):
-        """Waits until the members are idle, which means that they have finished the background work of earlier loads."""
+        """Waits until the members are idle, which means that they have finished the background work
+        of earlier loads.
+        """
         end = time.monotonic() + seconds_max
         busy = True
         while busy and time.monotonic() < end:
@@ -273,7 +296,10 @@ class Server:
         return 1024 * proc_number(self.pid, 'status', 'VmHWM:')
 
     def start_generator(self, name, flags, **options):
-        """Starts the program `name` with the dict `flags`, and returns its Popen. `options` are passed to Popen()."""
+        """Starts the program `name` with the dict `flags`, and returns its Popen.
+
+        `options` are passed to Popen().
+        """
         if self.leader.tls:
             directory = self.bench.certificates()
             flags.update(
@@ -289,7 +315,10 @@ class Server:
         return self._generators[-1]
 
     def start_load(self, **options):
-        """Starts the load generator and returns its Popen. Each option becomes a flag, with "_" replaced by "-"."""
+        """Starts the load generator and returns its Popen.
+
+        Each option becomes a flag, with "_" replaced by "-".
+        """
         pids = ','.join(str(member.process.pid) for member in self._leader_first())
         return self.start_generator('load', {'port': self.leader.port, 'pid': pids, **options})
 
@@ -303,7 +332,10 @@ class Server:
 
 
 def finish(load, may_fail=False):
-    """Waits for a load generator and returns its report. With `may_fail`, failed requests do not raise an exception."""
+    """Waits for a load generator and returns its report.
+
+    With `may_fail`, failed requests do not raise an exception.
+    """
     output = load.communicate()[0]
     if load.returncode != 0 and not (may_fail and load.returncode == 3):
         raise RuntimeError(f'the load failed: {" ".join(map(str, load.args))}\n{output}')

@@ -6,7 +6,8 @@ import math
 BLUE, GRAY, BLACK, ORANGE, GRID = '#0969da', '#c3cad2', '#1f2328', '#c4622d', '#e4e8ec'
 PLOT_HEIGHT = 100
 STYLE = (
-    '<style>text { font: 14px sans-serif; fill: #1f2328 } .quiet { font-size: 12px; fill: #59636e } '
+    '<style>text { font: 14px sans-serif; fill: #1f2328 } .quiet { font-size: 12px; '
+    'fill: #59636e } '
     '.bold { font-weight: bold }</style>'
 )
 
@@ -21,7 +22,9 @@ def line(points, color, width=1):
 
 
 def axis(values, logarithmic):
-    """Returns round ticks that enclose the values, and a function from a value to its distance from the top."""
+    """Returns round ticks that enclose the values, and a function from a value to its distance from
+    the top.
+    """
     if logarithmic:
         low, high = math.floor(math.log10(min(values))), math.floor(math.log10(max(values))) + 1
         return [
@@ -40,7 +43,8 @@ def image(title, width, height, parts):
     """Returns an SVG image with a white background, a heading and the elements `parts`."""
     return '\n'.join(
         [
-            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" height="{height}" role="img">',
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" '
+            f'width="{width}" height="{height}" role="img">',
             f'<title>{title}</title>',
             STYLE,
             f'<rect fill="#ffffff" width="{width}" height="{height}"/>',

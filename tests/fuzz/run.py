@@ -19,9 +19,11 @@ from tests.harness.prepare import build_preset, prepare
 
 SOURCES = ROOT / 'tests/fuzz'
 CORPUS_BYTES_MAX = 100_000
-# A replay fails if it reaches less than this share of the edges that the corpus reached when it was written.
+# A replay fails if it reaches less than this share of the edges that the corpus reached when it was
+# written.
 EDGES_SHARE_MIN = 0.75
-# These fuzzers start a member for each input, so they run few inputs, which must be long from the start.
+# These fuzzers start a member for each input, so they run few inputs, which must be long from the
+# start.
 MEMBER_FUZZERS = ('member_api_fuzz', 'member_peer_fuzz')
 MEMBER_INPUT_BYTES = 1024
 MEMBER_CORPUS_INPUTS_MAX = 40
@@ -68,7 +70,8 @@ class Fuzzer:
         self.processes = processes
         self.corpus = SOURCES / 'corpus' / f'{name}.txt'
         self.seeds = [path for path in [SOURCES / 'seeds' / name] if path.is_dir()]
-        # This directory keeps the log, the failing inputs, and in `found` the inputs of earlier runs.
+        # This directory keeps the log, the failing inputs, and in `found` the inputs of earlier
+        # runs.
         self.work = ROOT / 'build/fuzz' / name
         self.found = self.work / 'found'
         self.found.mkdir(parents=True, exist_ok=True)
@@ -92,7 +95,8 @@ class Fuzzer:
             report = [line[:240] for line in output.splitlines() if not PROGRESS_LINE.match(line)]
             end = '\n'.join(report[:30] + report[30:][-10:])
             raise Failure(
-                f'{end}\nThe whole output is in {log}. To repeat the failure, run: {self.program} INPUT'
+                f'{end}\nThe whole output is in {log}. '
+                f'To repeat the failure, run: {self.program} INPUT'
             )
         return output
 
@@ -101,7 +105,10 @@ class Fuzzer:
         return int(re.search(r'INITED cov: (\d+)', self.run('-runs=0', *directories))[1])
 
     def unpack(self, directory):
-        """Writes the inputs of the committed corpus into `directory`. Returns the recorded number of edges."""
+        """Writes the inputs of the committed corpus into `directory`.
+
+        Returns the recorded number of edges.
+        """
         header, *lines = self.corpus.read_text().splitlines()
         for line in lines:
             data = base64.b64decode(line, validate=True)
@@ -151,7 +158,8 @@ class Fuzzer:
                 self.found,
             )
             lines = control.read_text().splitlines()
-        # The control file has two counts, the paths of the inputs, and a line "FT INPUT EDGE..." for each input.
+        # The control file has two counts, the paths of the inputs, and a line "FT INPUT EDGE..."
+        # for each input.
         paths = lines[2 : 2 + int(lines[0])]
         rows = [line.split() for line in lines[2 + len(paths) :] if line.startswith('FT ')]
         if len(rows) != len(paths):
@@ -161,7 +169,10 @@ class Fuzzer:
         return {pathlib.Path(paths[int(row[1])]).read_bytes(): set(row[2:]) for row in rows}
 
     def update(self):
-        """Replaces the committed corpus with the known inputs that reach the most edges. Returns a summary."""
+        """Replaces the committed corpus with the known inputs that reach the most edges.
+
+        Returns a summary.
+        """
         inputs_max = MEMBER_CORPUS_INPUTS_MAX if self.name in MEMBER_FUZZERS else sys.maxsize
         lines = choose_inputs(self.edges_of_inputs(), inputs_max)
         with tempfile.TemporaryDirectory(dir=self.work) as scratch:
@@ -224,7 +235,10 @@ def parse_arguments():
 
 
 def run_one(fuzzer, arguments):
-    """Does what the arguments ask of one fuzzer, and prints the result. Returns whether it has passed."""
+    """Does what the arguments ask of one fuzzer, and prints the result.
+
+    Returns whether it has passed.
+    """
     try:
         summary = fuzzer.replay() if arguments.replay else fuzzer.fuzz(arguments.seconds)
         if arguments.update:

@@ -1,4 +1,7 @@
-"""Starts real members and other processes for the Python tests and benchmarks. See tests/harness/README.md."""
+"""Starts real members and other processes for the Python tests and benchmarks.
+
+See tests/harness/README.md.
+"""
 
 from .cluster import (
     ALL_KEYS,

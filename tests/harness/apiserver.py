@@ -31,7 +31,10 @@ class Api:
         )
 
     def call(self, method, path, body=None, query=None, content=None):
-        """Returns the HTTP status and the response. By default, the body of a PATCH is a merge patch."""
+        """Returns the HTTP status and the response.
+
+        By default, the body of a PATCH is a merge patch.
+        """
         content = content or (
             'application/merge-patch+json' if method == 'PATCH' else 'application/json'
         )
@@ -84,7 +87,8 @@ class Api:
 class ApiServer(Api):
     """Starts a kube-apiserver, waits until it is ready, and is its client. Call close() to kill it.
 
-    The arguments are those of RUN_APISERVER. For TLS to the store, `tls` has the paths of the CA, the certificate and the key.
+    The arguments are those of RUN_APISERVER. For TLS to the store, `tls` has the paths of the CA,
+    the certificate and the key.
     """
 
     def __init__(self, kube_dir, work, etcd_urls, port, *flags, tls=()):
@@ -110,7 +114,10 @@ class ApiServer(Api):
             on_failure.pop_all()
 
     def close(self):
-        """Kills the server, because its graceful shutdown can hang on the store. Returns when its port is free."""
+        """Kills the server, because its graceful shutdown can hang on the store.
+
+        Returns when its port is free.
+        """
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self._script.pid, signal.SIGKILL)
         wait_until(self._is_port_free, lambda: f'port {self.port} is still in use')

@@ -15,7 +15,10 @@ def now():
 
 
 def moment():
-    """Returns a time after all finished writes and before all later ones. The store records times in milliseconds."""
+    """Returns a time after all finished writes and before all later ones.
+
+    The store records times in milliseconds.
+    """
     start = now()[:23]
     wait_until(lambda: now()[:23] > start, interval=0.001)
     return start + '999Z'
@@ -33,7 +36,10 @@ def state(member):
 
 
 class BackupCluster(Cluster):
-    """A cluster whose members write backups to `url`. The target is a local directory until configure() changes it."""
+    """A cluster whose members write backups to `url`.
+
+    The target is a local directory until configure() changes it.
+    """
 
     def __init__(self, size, encrypted=False):
         super().__init__(size)
@@ -51,7 +57,10 @@ class BackupCluster(Cluster):
         )
 
     def configure(self, url, *flags, access=()):
-        """Sets the backup target and flags. `access` holds the flags that both the members and mainstayutl need."""
+        """Sets the backup target and flags.
+
+        `access` holds the flags that both the members and mainstayutl need.
+        """
         self.url, self.access = url, access
         self.flags = [
             '--backup-to',
@@ -67,7 +76,9 @@ class BackupCluster(Cluster):
         return [m for m in self.members if m.is_running() and m.binary.name == 'mainstay']
 
     def wait_until_archived(self, member):
-        """Waits until the member's current state can be restored from the target, and returns that state."""
+        """Waits until the member's current state can be restored from the target, and returns that
+        state.
+        """
         present = state(member)
         wait_until(
             lambda: any(
@@ -80,7 +91,9 @@ class BackupCluster(Cluster):
         return present
 
     def save(self, member, pairs):
-        """Writes the pairs, waits until they can be restored from the target, and returns the member's state."""
+        """Writes the pairs, waits until they can be restored from the target, and returns the
+        member's state.
+        """
         member.put(pairs)
         return self.wait_until_archived(member)
 
@@ -104,7 +117,10 @@ class BackupCluster(Cluster):
         ]
 
     def attempt(self, *arguments):
-        """Runs mainstayutl, which may fail, and checks that it leaves no scratch files. Returns the CompletedProcess."""
+        """Runs mainstayutl, which may fail, and checks that it leaves no scratch files.
+
+        Returns the CompletedProcess.
+        """
         done = subprocess.run(
             self.command(*arguments), capture_output=True, text=True, timeout=TIMEOUT_S
         )
@@ -123,7 +139,10 @@ class BackupCluster(Cluster):
         return [row[0] for row in self.rows('snapshot', 'ls', '--backups', self.url)]
 
     def lineages(self):
-        """Returns the IDs of the lineages that have backups. The most recently written lineage is last."""
+        """Returns the IDs of the lineages that have backups.
+
+        The most recently written lineage is last.
+        """
         return list(
             dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url))
         )
@@ -165,7 +184,10 @@ def decompressed(path):
 
 
 def enable_auth(member):
-    """Enables authentication and logs in as root. Returns the part of the token that is stored in the Raft log."""
+    """Enables authentication and logs in as root.
+
+    Returns the part of the token that is stored in the Raft log.
+    """
     member.enable_auth('hunter2')
     return member.log_in('hunter2').split('.')[0].encode()
 

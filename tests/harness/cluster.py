@@ -43,7 +43,10 @@ def _exchange(connection, *request):
 
 
 def http_get(port, path, tls=None, timeout=TIMEOUT_S):
-    """Sends a GET request to a loopback port. Returns the HTTP status and the body. `tls` is an optional SSLContext."""
+    """Sends a GET request to a loopback port.
+
+    Returns the HTTP status and the body. `tls` is an optional SSLContext.
+    """
     return _exchange(_connection(port, tls, timeout), 'GET', path)
 
 
@@ -53,7 +56,9 @@ def http_request(port, method, path, body=None):
 
 
 def post_on(connection, path, request, headers=()):
-    """Sends a gateway request on an open connection, expects success, and returns the body of the response."""
+    """Sends a gateway request on an open connection, expects success, and returns the body of the
+    response.
+    """
     connection.request('POST', '/v3/' + path, json.dumps(request), dict(headers))
     response = connection.getresponse()
     assert response.status == 200, response.read()
@@ -61,7 +66,10 @@ def post_on(connection, path, request, headers=()):
 
 
 def tls_context(ca_file, cert_file=None, key_file=None):
-    """Returns a client's SSLContext that trusts `ca_file`. With every Python, it verifies as strictly as Python 3.13 does."""
+    """Returns a client's SSLContext that trusts `ca_file`.
+
+    With every Python, it verifies as strictly as Python 3.13 does.
+    """
     context = ssl.create_default_context(cafile=ca_file)
     context.verify_flags |= ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
     if cert_file:
@@ -70,7 +78,10 @@ def tls_context(ca_file, cert_file=None, key_file=None):
 
 
 def self_signed_certificate(directory, name, subject=None, days=30, dns_names=(), age_days=0):
-    """Creates a certificate for 127.0.0.1 and `dns_names`. Returns the path of one PEM file with the certificate and its key."""
+    """Creates a certificate for 127.0.0.1 and `dns_names`.
+
+    Returns the path of one PEM file with the certificate and its key.
+    """
     path = directory / f'{name}.pem'
     path.write_bytes(
         subprocess.run(
@@ -166,7 +177,10 @@ class Member(Process):
     # Process.
 
     def identity_flags(self):
-        """Returns the flags that identify the member. The restore commands of mainstayutl accept them too."""
+        """Returns the flags that identify the member.
+
+        The restore commands of mainstayutl accept them too.
+        """
         return [
             '--name',
             self.name,
@@ -179,7 +193,10 @@ class Member(Process):
         ]
 
     def launch(self, *flags):
-        """Starts the process without waiting. `flags` come last, so they override all other flags."""
+        """Starts the process without waiting.
+
+        `flags` come last, so they override all other flags.
+        """
         url = f'{"https" if self.tls else "http"}://{self.address}'
         self.spawn(
             *UNPRIVILEGED,
@@ -211,7 +228,9 @@ class Member(Process):
         self.start(*flags)
 
     def wait_for_fatal_error(self):
-        """Expects the member to exit with status 1, and returns the error of its last fatal log line."""
+        """Expects the member to exit with status 1, and returns the error of its last fatal log
+        line.
+        """
         assert not self.wait_ready() and self.process.returncode == 1, self.log()
         return json.loads([line for line in self.log().splitlines() if '"fatal"' in line][-1])[
             'error'
@@ -250,7 +269,9 @@ class Member(Process):
         return done.stdout
 
     def ctl_error(self, *arguments, **options):
-        """Runs mainstayctl against the member, expects it to fail without output, and returns its standard error."""
+        """Runs mainstayctl against the member, expects it to fail without output, and returns its
+        standard error.
+        """
         done = self.try_ctl(*arguments, **options)
         assert done.returncode != 0 and not done.stdout, done
         return done.stderr
@@ -276,7 +297,10 @@ class Member(Process):
         )
 
     def send_raw(self, data):
-        """Sends bytes on a new connection. Returns its socket and a file that reads from it, which close with the cluster."""
+        """Sends bytes on a new connection.
+
+        Returns its socket and a file that reads from it, which close with the cluster.
+        """
         connection = self.cluster.close_later(
             socket.create_connection(('127.0.0.1', self.port), TIMEOUT_S)
         )
@@ -298,7 +322,10 @@ class Member(Process):
         )
 
     def call(self, path, request):
-        """Sends a gateway request, expects success, and returns the response. Retries while the member is unavailable."""
+        """Sends a gateway request, expects success, and returns the response.
+
+        Retries while the member is unavailable.
+        """
 
         def attempt():
             status, body = self.post(path, request)
@@ -311,7 +338,10 @@ class Member(Process):
         return wait_until(attempt, self.log)[0]
 
     def begin_call(self, path, request):
-        """Sends a gateway request without waiting. Returns the connection, on which to call getresponse()."""
+        """Sends a gateway request without waiting.
+
+        Returns the connection, on which to call getresponse().
+        """
         connection = self.connect()
         connection.request('POST', '/v3/' + path, json.dumps(request), self.headers)
         return connection
@@ -387,10 +417,12 @@ def paused(*members):
 
 
 class Cluster:
-    """Owns `size` members named m1, m2, ..., their ports, a working directory, and helper processes.
+    """Owns `size` members named m1, m2, ..., their ports, a working directory, and helper
+    processes.
 
-    The constructor starts nothing. Every member gets `flags`. The working directory is a temporary one, unless `work` names
-    an existing directory to use and keep. Call close(), or use the cluster in a `with` statement.
+    The constructor starts nothing. Every member gets `flags`. The working directory is a temporary
+    one, unless `work` names an existing directory to use and keep. Call close(), or use the cluster
+    in a `with` statement.
     """
 
     def __init__(self, size, *flags, work=None):
@@ -419,15 +451,19 @@ class Cluster:
             member.kill()
 
     def close_later(self, resource):
-        """Arranges for resource.close() to be called when the cluster is closed. Returns the resource."""
+        """Arranges for resource.close() to be called when the cluster is closed.
+
+        Returns the resource.
+        """
         self._cleanups.callback(resource.close)
         return resource
 
     def reserve_port(self):
         """Returns a port that the kernel chose and that stays reserved until the cluster is closed.
 
-        A socket stays bound to the port without listening. The kernel therefore gives the port to no other test, even while
-        a member is down, but a server that sets SO_REUSEADDR can listen on it.
+        A socket stays bound to the port without listening. The kernel therefore gives the port to
+        no other test, even while a member is down, but a server that sets SO_REUSEADDR can listen
+        on it.
         """
         holder = self.close_later(socket.socket())
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -437,7 +473,8 @@ class Cluster:
     def start(self):
         """Starts all members, which must run Mainstay. Returns them with the leader first.
 
-        Also waits until each member has saved its copy of the member list, which it needs to recover from a lost store.
+        Also waits until each member has saved its copy of the member list, which it needs to
+        recover from a lost store.
         """
         start_together(self.members)
         for member in self.members:
@@ -449,7 +486,10 @@ class Cluster:
         return '\n'.join(member.log_tail() for member in self.members if member.process)
 
     def spawn(self, name, *arguments, **options):
-        """Starts another binary, such as a proxy, and returns its Process. It is killed when the cluster is closed."""
+        """Starts another binary, such as a proxy, and returns its Process.
+
+        It is killed when the cluster is closed.
+        """
         self._spawned += 1
         process = Process(self.work / f'{binary(name).name}-{self._spawned}.log')
         return self.close_later(process.spawn(binary(name), *arguments, **options))

@@ -10,15 +10,19 @@ KUBERNETES = '1.34.3'  # The default version.
 
 
 def install(name, packages, programs):
-    """Returns a directory that contains `programs`. Unless they are there already, installs `packages` with micromamba.
+    """Returns a directory that contains `programs`.
 
-    `name` is the installation's directory below PREFIXES, and includes the versions. `packages` are specifications such as "trivy=0.70".
+    Unless they are there already, installs `packages` with micromamba.
+
+    `name` is the installation's directory below PREFIXES, and includes the versions. `packages` are
+    specifications such as "trivy=0.70".
     """
     prefix = PREFIXES / name
     if not all((prefix / 'bin' / program).exists() for program in programs):
         if not shutil.which('micromamba'):
             cannot_run(
-                f'{name} is missing; put micromamba in the PATH, or copy {", ".join(programs)} to {prefix}/bin'
+                f'{name} is missing; put micromamba in the PATH, '
+                f'or copy {", ".join(programs)} to {prefix}/bin'
             )
         prepare(
             f'installing {name}',
@@ -36,7 +40,8 @@ def install(name, packages, programs):
         )
         if missing := [program for program in programs if not (prefix / 'bin' / program).exists()]:
             cannot_run(
-                f'the packages {" ".join(packages)} lack {", ".join(missing)}; copy that to {prefix}/bin'
+                f'the packages {" ".join(packages)} lack {", ".join(missing)}; '
+                f'copy that to {prefix}/bin'
             )
     return prefix / 'bin'
 

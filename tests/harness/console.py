@@ -12,7 +12,10 @@ from .process import TIMEOUT_S, wait_until
 
 
 class Console:
-    """A running `mainstayctl console` whose endpoint is `member`. It is killed when the cluster is closed."""
+    """A running `mainstayctl console` whose endpoint is `member`.
+
+    It is killed when the cluster is closed.
+    """
 
     def __init__(self, member, *flags):
         self.process = member.spawn_ctl(
@@ -38,14 +41,18 @@ class Console:
 
 
 class Browser:
-    """A headless Chromium that keeps its profile and its log in `directory`. Call close() to end it."""
+    """A headless Chromium that keeps its profile and its log in `directory`.
+
+    Call close() to end it.
+    """
 
     def __init__(self, directory):
         self._log_path = directory / 'chromium.log'
         self._ids, self._input = itertools.count(1), b''
         self.events = []  # The protocol's events from all tabs.
-        # Chromium reads commands from file descriptor 3, and writes to file descriptor 4. Its sandbox does not work for
-        # root or in most containers, and the browser opens only our own page.
+        # Chromium reads commands from file descriptor 3, and writes to file descriptor 4. Its
+        # sandbox does not work for root or in most containers, and the browser opens only our own
+        # page.
         with open(self._log_path, 'wb') as log:
             self._process = subprocess.Popen(
                 [
@@ -83,7 +90,10 @@ class Browser:
         return json.loads(message)
 
     def command(self, method, session=None, **parameters):
-        """Sends a command of the protocol, to the tab with this session ID or to the browser. Returns the result."""
+        """Sends a command of the protocol, to the tab with this session ID or to the browser.
+
+        Returns the result.
+        """
         request = {'id': next(self._ids), 'method': method, 'params': parameters} | (
             {'sessionId': session} if session else {}
         )
@@ -132,7 +142,10 @@ class Tab:
         ]
 
     def evaluate(self, expression):
-        """Evaluates a JavaScript expression, and returns its value. Waits for the value of a promise."""
+        """Evaluates a JavaScript expression, and returns its value.
+
+        Waits for the value of a promise.
+        """
         result = self.command(
             'Runtime.evaluate', expression=expression, returnByValue=True, awaitPromise=True
         )
@@ -145,7 +158,9 @@ class Tab:
                                  .filter(e => e.checkVisibility()).map(e => e.innerText).join("\\n")""")
 
     def wait_for_text(self, pattern, selector='body'):
-        """Waits until text(selector) contains the regular expression `pattern`, and returns the match."""
+        """Waits until text(selector) contains the regular expression `pattern`, and returns the
+        match.
+        """
         return wait_until(
             lambda: re.search(pattern, self.text(selector), re.S),
             lambda: f'{pattern} in {self.text()}',

@@ -16,7 +16,9 @@ def shell_commands(markdown):
 
 
 def marked_commands(directory, name):
-    """Returns the shell block that follows the comment `<!-- run: name -->` in a page of docs/`directory`."""
+    """Returns the shell block that follows the comment `<!-- run: name -->` in a page of
+    docs/`directory`.
+    """
     pages = ''.join(path.read_text() for path in (ROOT / 'docs' / directory).glob('*.md'))
     (block,) = re.findall(
         rf'<!-- run: {name} -->\s*?\n' + _SHELL_BLOCK, pages, re.MULTILINE | re.DOTALL
@@ -32,7 +34,9 @@ def recovery_commands(plan):
 
 
 def section_blocks(page, heading, language='sh'):
-    """Returns the code blocks in `language` that the section `heading` of docs/`page` contains, in their order."""
+    """Returns the code blocks in `language` that the section `heading` of docs/`page` contains, in
+    their order.
+    """
     sections = re.split(r'^## ', (ROOT / 'docs' / page).read_text(), flags=re.MULTILINE)
     matching = [text for text in sections if text.partition('\n')[0].removeprefix('# ') == heading]
     assert len(matching) == 1, (

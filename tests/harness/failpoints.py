@@ -5,7 +5,8 @@ import re
 from .cluster import http_request
 
 PANIC_STATUS = 2  # The exit status after the action `panic`.
-# Matches a line of the server log that reports damage, a repair or a divergence. Sending a snapshot is none of these.
+# Matches a line of the server log that reports damage, a repair or a divergence. Sending a snapshot
+# is none of these.
 DAMAGE = re.compile(
     r'^.*"msg":"(?!sending a snapshot)[^"]*'
     r'(damaged|faulty|unusable|incomplete|checksum|mismatch|differ|RocksDB|invariant).*$',
@@ -22,7 +23,9 @@ class Failpoints:
         member.environment['GOFAIL_HTTP'] = f'127.0.0.1:{self.port}'
 
     def launch(self, settings):
-        """Launches the member with `settings`, such as 'raftBeforeSave=panic'. Later launches do not have them."""
+        """Launches the member with `settings`, such as 'raftBeforeSave=panic'. Later launches do
+        not have them.
+        """
         self.member.environment['GOFAIL_FAILPOINTS'] = settings
         self.member.launch()
         del self.member.environment['GOFAIL_FAILPOINTS']

@@ -1,4 +1,6 @@
-"""Builds Go programs and tests from pinned modules: etcd, its tools, and other projects' test suites."""
+"""Builds Go programs and tests from pinned modules: etcd, its tools, and other projects' test
+suites.
+"""
 
 import functools
 import json
@@ -14,10 +16,12 @@ from .process import ROOT
 MODULE = ROOT / 'tests/go'  # The module of our own Go tests, which also pins etcd.
 TOOLS = ROOT / 'build/interop/bin'  # The directory for Go binaries.
 
-# The toolchain to download if the installed Go is older than a module requires, for each version that a go.mod names.
+# The toolchain to download if the installed Go is older than a module requires, for each version
+# that a go.mod names.
 GO_TOOLCHAINS = {(1, 26): 'go1.26.8', (1, 27): 'go1.27.3'}
-# All builds use the same settings, so that Go compiles each package once. The settings shorten a cold build: they turn
-# off inlining and debug information, and let the compiler collect garbage less often.
+# All builds use the same settings, so that Go compiles each package once. The settings shorten a
+# cold build: they turn off inlining and debug information, and let the compiler collect garbage
+# less often.
 GO_FLAGS = ['-buildvcs=false', '-gcflags=all=-l -dwarf=false', '-ldflags=-s -w']
 GO_ENV = {'CGO_ENABLED': '0', 'GOGC': '400', 'GOTOOLCHAIN': 'local', 'GOWORK': 'off'}
 ETCD_COMMANDS = {
@@ -32,7 +36,9 @@ def _version(text):
 
 
 def _required_version(module):
-    """Returns the Go version, as (major, minor), of the module that contains the directory `module`."""
+    """Returns the Go version, as (major, minor), of the module that contains the directory
+    `module`.
+    """
     directory = pathlib.Path(module).resolve()
     go_mod = next(
         path / 'go.mod' for path in (directory, *directory.parents) if (path / 'go.mod').exists()
@@ -42,7 +48,10 @@ def _required_version(module):
 
 @functools.cache
 def find_go(module=MODULE):
-    """Returns the path of a go command that is recent enough for `module`. Downloads a toolchain if necessary."""
+    """Returns the path of a go command that is recent enough for `module`.
+
+    Downloads a toolchain if necessary.
+    """
     needed = _required_version(module)
     advice = f'Install Go {needed[0]}.{needed[1]} or later, and put it first in the PATH.'
     installed, toolchain = shutil.which('go'), TOOLS.parent / GO_TOOLCHAINS[needed]
@@ -52,8 +61,8 @@ def find_go(module=MODULE):
     if _version(run_or_exit(installed, 'version', **outside_module)) >= needed:
         return installed
     if not toolchain.exists():
-        # Go publishes each toolchain as a module. Debian 12's Go 1.19 does not know GOTOOLCHAIN, but it can download
-        # that module and verify its checksum.
+        # Go publishes each toolchain as a module. Debian 12's Go 1.19 does not know GOTOOLCHAIN,
+        # but it can download that module and verify its checksum.
         architecture = run_or_exit(installed, 'env', 'GOHOSTARCH', **outside_module).strip()
         download = f'golang.org/toolchain@v0.0.1-{toolchain.name}.linux-{architecture}'
         done = subprocess.run(
@@ -72,7 +81,9 @@ def find_go(module=MODULE):
 
 
 def _unpack_toolchain(module_dir, destination):
-    """Copies a toolchain module, and restores what a module cannot contain: file modes and nested go.mod files."""
+    """Copies a toolchain module, and restores what a module cannot contain: file modes and nested
+    go.mod files.
+    """
     partial = destination.with_name('toolchain.partial')
     partial.parent.mkdir(parents=True, exist_ok=True)
     shutil.rmtree(partial, ignore_errors=True)
@@ -84,20 +95,29 @@ def _unpack_toolchain(module_dir, destination):
 
 
 def go(module, *arguments):
-    """Runs the go command in the directory `module` and returns its output. Exits if the command fails."""
+    """Runs the go command in the directory `module` and returns its output.
+
+    Exits if the command fails.
+    """
     return run_or_exit(
         find_go(module), *arguments, cwd=module, env=os.environ | GO_ENV | {'GOROOT': ''}
     )
 
 
 def build(module, package, output, *flags):
-    """Builds a program with the dependencies that the directory `module` pins. Returns `output`, the binary's path."""
+    """Builds a program with the dependencies that the directory `module` pins.
+
+    Returns `output`, the binary's path.
+    """
     go(module, 'build', *GO_FLAGS, *flags, '-o', output, package)
     return output
 
 
 def build_tests(module, packages, output, *flags):
-    """Like build(), but compiles tests. If `output` ends with a slash, it gets one binary for each package."""
+    """Like build(), but compiles tests.
+
+    If `output` ends with a slash, it gets one binary for each package.
+    """
     go(module, 'test', '-c', '-vet=off', *GO_FLAGS, *flags, '-o', output, packages)
     return output
 

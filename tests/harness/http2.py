@@ -1,4 +1,6 @@
-"""Builds and reads raw HTTP/2 frames, for tests that need a gRPC client that misbehaves or stops reading."""
+"""Builds and reads raw HTTP/2 frames, for tests that need a gRPC client that misbehaves or stops
+reading.
+"""
 
 import ctypes
 
@@ -98,14 +100,19 @@ def grpc_headers(stream, path, **metadata):
 
 
 def grpc_call(stream, path, request, **metadata):
-    """Returns the frames of a complete call. `request` is a serialized message that fits into one frame."""
+    """Returns the frames of a complete call.
+
+    `request` is a serialized message that fits into one frame.
+    """
     return grpc_headers(stream, path, **metadata) + frame(
         DATA, END_STREAM, stream, len(request).to_bytes(5, 'big') + request
     )
 
 
 def grpc_response(stream, code):
-    """Returns the frames with which a server ends a call with the status `code`, after one empty message."""
+    """Returns the frames with which a server ends a call with the status `code`, after one empty
+    message.
+    """
     return (
         _headers(stream, 0, {':status': '200', 'content-type': 'application/grpc'})
         + frame(DATA, 0, stream, bytes(5))

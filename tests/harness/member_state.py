@@ -1,6 +1,7 @@
 """Builds a member state that uses every kind of data, and describes it for comparison.
 
-The migration tests check that this state is identical before and after a member switches between etcd and Mainstay.
+The migration tests check that this state is identical before and after a member switches between
+etcd and Mainstay.
 """
 
 import hashlib
@@ -22,10 +23,12 @@ def cluster_version(member):
 
 
 def write_history(member, *flags):
-    """Starts the member and writes keys, a lease, users, a learner and an alarm. Leaves the member running.
+    """Starts the member and writes keys, a lease, users, a learner and an alarm.
 
-    With etcd, the data then lies in three places: a Raft snapshot, later entries in the database, and the newest entries
-    only in the WAL.
+    Leaves the member running.
+
+    With etcd, the data then lies in three places: a Raft snapshot, later entries in the database,
+    and the newest entries only in the WAL.
     """
     member.start('--snapshot-count=10', '--bcrypt-cost=4', '--strict-reconfig-check=false', *flags)
     wait_until(
@@ -59,7 +62,10 @@ def write_history(member, *flags):
 
 
 def unpack_etcd_member(cluster, version):
-    """Gives the cluster's first member a data directory that this etcd version wrote. Returns its describe() result."""
+    """Gives the cluster's first member a data directory that this etcd version wrote.
+
+    Returns its describe() result.
+    """
     shutil.unpack_archive(ROOT / f'tests/integration/disk/etcd-{version}.tar.gz', cluster.work)
     for path in cluster.work.rglob('*'):
         shutil.chown(path, cluster.work.stat().st_uid)
@@ -73,7 +79,8 @@ def revision(member):
 def hashes(member, last):
     """Returns HashKV at each revision after the compacted one, up to `last`.
 
-    The compacted revision is skipped because its hash depends on whether this process ran the compaction.
+    The compacted revision is skipped because its hash depends on whether this process ran the
+    compaction.
     """
     compacted = int(member.call('maintenance/hashkv', {})['compact_revision'])
     return [
@@ -114,7 +121,9 @@ def disarm(member):
 
 
 def files(directory):
-    """Maps each path below the directory to the SHA-256 of its content, or to False for a subdirectory."""
+    """Maps each path below the directory to the SHA-256 of its content, or to False for a
+    subdirectory.
+    """
     return {
         os.path.relpath(path, directory): path.is_file()
         and hashlib.sha256(path.read_bytes()).hexdigest()
@@ -123,7 +132,10 @@ def files(directory):
 
 
 def crc32c_update(register, data):
-    """Feeds bytes into a raw CRC-32C register. The standard checksum starts from 0xFFFFFFFF and inverts the result."""
+    """Feeds bytes into a raw CRC-32C register.
+
+    The standard checksum starts from 0xFFFFFFFF and inverts the result.
+    """
     for byte in data:
         register ^= byte
         for _ in range(8):

@@ -1,4 +1,7 @@
-"""Installs and builds what a test tier needs. Each function exits with an explanation if it fails."""
+"""Installs and builds what a test tier needs.
+
+Each function exits with an explanation if it fails.
+"""
 
 import shlex
 import subprocess
@@ -7,7 +10,8 @@ import time
 
 from .process import ROOT
 
-# The exit status of a tier that cannot run on this machine. Its last line of output says what is missing.
+# The exit status of a tier that cannot run on this machine. Its last line of output says what is
+# missing.
 CANNOT_RUN = 77
 
 
@@ -18,7 +22,10 @@ def cannot_run(reason):
 
 
 def run_or_exit(*command, **options):
-    """Runs a command of the preparation and returns its output. If the command fails, prints the output and exits."""
+    """Runs a command of the preparation and returns its output.
+
+    If the command fails, prints the output and exits.
+    """
     done = subprocess.run(command, capture_output=True, text=True, **options)
     if done.returncode != 0:
         sys.exit(f'{done.stdout}{done.stderr}This command failed: {shlex.join(map(str, command))}')
@@ -26,7 +33,10 @@ def run_or_exit(*command, **options):
 
 
 def prepare(what, function):
-    """Calls `function` and returns its result. Prints `what` before the call, and the duration after it."""
+    """Calls `function` and returns its result.
+
+    Prints `what` before the call, and the duration after it.
+    """
     began = time.monotonic()
     print(f'== {what}', flush=True)
     result = function()

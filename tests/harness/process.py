@@ -9,7 +9,8 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]  # The root of the repository.
 TIMEOUT_S = 60  # The default limit of every wait. It is generous because test machines are often overloaded.
-# A command prefix that makes root obey file permissions, so that tests can provoke "Permission denied" as any user.
+# A command prefix that makes root obey file permissions, so that tests can provoke "Permission
+# denied" as any user.
 UNPRIVILEGED = (
     ['setpriv', '--bounding-set=-dac_override,-dac_read_search'] if os.geteuid() == 0 else []
 )
@@ -31,7 +32,8 @@ def binary(name):
 def wait_until(condition, describe=str, timeout=TIMEOUT_S, interval=0.01):
     """Polls `condition` and returns its first true result.
 
-    Raises AssertionError after `timeout` seconds. The message includes the result of `describe()`, usually a server log.
+    Raises AssertionError after `timeout` seconds. The message includes the result of `describe()`,
+    usually a server log.
     """
     deadline = time.monotonic() + timeout
     while not (result := condition()):
@@ -42,27 +44,39 @@ def wait_until(condition, describe=str, timeout=TIMEOUT_S, interval=0.01):
 
 
 def run(name, *arguments, **options):
-    """Runs a binary until it exits and returns the CompletedProcess. `options` are passed to subprocess.run()."""
+    """Runs a binary until it exits and returns the CompletedProcess.
+
+    `options` are passed to subprocess.run().
+    """
     options = {'capture_output': True, 'text': True, 'timeout': TIMEOUT_S, **options}
     return subprocess.run([*UNPRIVILEGED, binary(name), *map(str, arguments)], **options)
 
 
 def check_output(name, *arguments, **options):
-    """Runs a binary and returns its standard output. Raises AssertionError with its standard error if it fails."""
+    """Runs a binary and returns its standard output.
+
+    Raises AssertionError with its standard error if it fails.
+    """
     done = run(name, *arguments, **options)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
 
 class Process:
-    """A background process whose output goes to a log file. It can be spawned again after it has exited."""
+    """A background process whose output goes to a log file.
+
+    It can be spawned again after it has exited.
+    """
 
     def __init__(self, log_path):
         self.log_path = pathlib.Path(log_path)
         self.process = None  # The Popen object of the most recent spawn().
 
     def spawn(self, *command, **options):
-        """Empties the log, starts the command and returns self. `options` are passed to subprocess.Popen()."""
+        """Empties the log, starts the command and returns self.
+
+        `options` are passed to subprocess.Popen().
+        """
         with open(self.log_path, 'wb') as log:
             self.process = subprocess.Popen(command, **{'stdout': log, 'stderr': log, **options})
         return self
@@ -80,7 +94,10 @@ class Process:
         self.process.send_signal(signal.SIGCONT)
 
     def kill(self, how=signal.SIGKILL, timeout=TIMEOUT_S):
-        """Sends the signal, waits for the process to exit, and returns its exit status. Does nothing before spawn()."""
+        """Sends the signal, waits for the process to exit, and returns its exit status.
+
+        Does nothing before spawn().
+        """
         if self.process is None:
             return None
         self.process.send_signal(how)
@@ -104,17 +121,26 @@ class Process:
         return self.log()[-4000:]
 
     def wait_for_log(self, text, count=1):
-        """Waits until the log contains `text` `count` times or the process exits. Returns whether it is still running."""
+        """Waits until the log contains `text` `count` times or the process exits.
+
+        Returns whether it is still running.
+        """
         wait_until(lambda: self.log().count(text) >= count or not self.is_running(), self.log)
         return self.is_running()
 
     def expect_log(self, text, count=1):
-        """Waits until the log contains `text` `count` times and returns the log. The process may have exited."""
+        """Waits until the log contains `text` `count` times and returns the log.
+
+        The process may have exited.
+        """
         wait_until(lambda: self.log().count(text) >= count, self.log_tail)
         return self.log()
 
     def log_entries(self, message):
-        """Returns the parsed JSON log lines whose "msg" field is `message`. Ignores a partly written last line."""
+        """Returns the parsed JSON log lines whose "msg" field is `message`.
+
+        Ignores a partly written last line.
+        """
         return [
             json.loads(line) for line in self.log().split('\n')[:-1] if f'"msg":"{message}"' in line
         ]

@@ -5,7 +5,10 @@ import threading
 
 
 class Background:
-    """A mixin for the classes of socketserver. It serves on a thread of its own, from start() until close()."""
+    """A mixin for the classes of socketserver.
+
+    It serves on a thread of its own, from start() until close().
+    """
 
     def start(self):
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()

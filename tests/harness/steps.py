@@ -1,4 +1,7 @@
-"""Runs the steps of a test tier. Each step is a command with a log and a time limit, and it leaves no process behind."""
+"""Runs the steps of a test tier.
+
+Each step is a command with a log and a time limit, and it leaves no process behind.
+"""
 
 import concurrent.futures
 import contextlib
@@ -35,7 +38,10 @@ SKIPPED = re.compile(
 
 @dataclasses.dataclass
 class Step:
-    """A command whose exit status and output decide whether the step passes. `env` is added to the environment."""
+    """A command whose exit status and output decide whether the step passes.
+
+    `env` is added to the environment.
+    """
 
     command: list
     directory: pathlib.Path = ROOT / 'tests/conformance'
@@ -48,7 +54,10 @@ def python(module, *arguments):
 
 
 def exit_on_sigterm():
-    """Makes SIGTERM raise SystemExit, so that the running steps are ended. Also flushes the output after each line."""
+    """Makes SIGTERM raise SystemExit, so that the running steps are ended.
+
+    Also flushes the output after each line.
+    """
     sys.stdout.reconfigure(line_buffering=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit('terminated'))
 
@@ -61,7 +70,10 @@ def seed_of_commit():
 
 
 def select_steps(steps, names, parser):
-    """Returns the named entries of the dict `steps`, or all if `names` is empty. Reports an unknown name to `parser`."""
+    """Returns the named entries of the dict `steps`, or all if `names` is empty.
+
+    Reports an unknown name to `parser`.
+    """
     if unknown := set(names) - set(steps):
         parser.error(f'unknown step {min(unknown)}; the steps are: {" ".join(steps)}')
     return {name: step for name, step in steps.items() if name in names or not names}
@@ -69,7 +81,8 @@ def select_steps(steps, names, parser):
 
 def _end_session(process):
     """Lets the process clean up if it still runs, and then kills everything that it has started."""
-    # Signal the whole session, because commands such as `timeout` create process groups of their own.
+    # Signal the whole session, because commands such as `timeout` create process groups of their
+    # own.
     if process.poll() is None:
         subprocess.run(['pkill', '-TERM', '--session', str(process.pid)])
         with contextlib.suppress(subprocess.TimeoutExpired):
@@ -79,9 +92,12 @@ def _end_session(process):
 
 
 def run_step(step, log_path, limit_s, interrupted=None):
-    """Runs the step and kills all processes that it leaves behind. Returns why it failed, or None if it passed.
+    """Runs the step and kills all processes that it leaves behind.
 
-    The step ends early once the threading.Event `interrupted` is set. Its temporary files are kept only if it fails.
+    Returns why it failed, or None if it passed.
+
+    The step ends early once the threading.Event `interrupted` is set. Its temporary files are kept
+    only if it fails.
     """
     interrupted = interrupted or threading.Event()
     work = tempfile.mkdtemp(prefix='step-')
@@ -129,7 +145,9 @@ def run_step(step, log_path, limit_s, interrupted=None):
 
 
 def run_steps(steps, logs, limit_s, parallel):
-    """Runs the dict `steps`, `parallel` at a time, with their logs in the directory `logs`. Returns the number of failures.
+    """Runs the dict `steps`, `parallel` at a time, with their logs in the directory `logs`.
+
+    Returns the number of failures.
 
     Prints each result, and then the logs of the failed steps.
     """

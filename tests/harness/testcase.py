@@ -18,13 +18,18 @@ class TestCase(unittest.TestCase):
         return self.enterContext(Cluster(size, *self.cluster_flags, *flags))
 
     def member(self, *flags):
-        """Starts a new single-member cluster and returns the member. The flags apply to this first startup only."""
+        """Starts a new single-member cluster and returns the member.
+
+        The flags apply to this first startup only.
+        """
         (member,) = self.cluster(1).members
         member.start(*flags)
         return member
 
     def member_from_snapshot(self, source, *flags):
-        """Restores a snapshot file or a data directory into a new single-member cluster, and returns the running member."""
+        """Restores a snapshot file or a data directory into a new single-member cluster, and
+        returns the running member.
+        """
         (member,) = self.cluster(1).members
         check_output('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags(), *flags)
         member.start()
@@ -38,7 +43,9 @@ class FastTestCase(TestCase):
 
 
 def ignore_cloud_settings():
-    """Keeps this machine's proxies, AWS settings and EC2 instance role away from all processes that the tests start."""
+    """Keeps this machine's proxies, AWS settings and EC2 instance role away from all processes that
+    the tests start.
+    """
     for name in list(os.environ):
         if name.startswith('AWS_') or name.lower() in ('http_proxy', 'https_proxy', 'no_proxy'):
             del os.environ[name]

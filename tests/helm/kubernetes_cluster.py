@@ -13,7 +13,8 @@ CHART = 'deploy/helm/mainstay'
 REPOSITORY = 'registry.example.com/mainstay/etcd'
 TAG = yaml.safe_load((ROOT / CHART / 'Chart.yaml').read_text())['appVersion']
 HELM_VERSIONS = ('3.14.4', '4.2.0')
-# The nodes have no kube-proxy, so the first node itself has the address of the Service "kubernetes".
+# The nodes have no kube-proxy, so the first node itself has the address of the Service
+# "kubernetes".
 API_ADDRESS = '10.96.0.1'
 # The cache keeps old addresses and missing names for a while, as in a real cluster.
 COREFILE = """. {
@@ -49,7 +50,9 @@ def _configuration(node):
 
 
 def _volumes(work):
-    """Yields enough volumes for all stages, and the claim "backups". Every node can mount every volume."""
+    """Yields enough volumes for all stages, and the claim "backups". Every node can mount every
+    volume.
+    """
     anywhere = {
         'required': {
             'nodeSelectorTerms': [
@@ -79,7 +82,10 @@ def _volumes(work):
 
 
 def create(work, log, image, etcd, helm_version):
-    """Creates the cluster, and returns its first node. `image` is Mainstay's OCI layout, and `etcd` is a binary or None."""
+    """Creates the cluster, and returns its first node.
+
+    `image` is Mainstay's OCI layout, and `etcd` is a binary or None.
+    """
     kubernetes = conda.kubernetes().parents[1]
     programs = [
         helm(helm_version),
@@ -108,7 +114,8 @@ def create(work, log, image, etcd, helm_version):
         f'ip address add {API_ADDRESS}/32 dev lo; setsid -f coredns >/var/log/coredns.log 2>&1'
     )
     second.sh(
-        f'ip route add {API_ADDRESS} via {first.address}; {join} --ignore-preflight-errors SystemVerification'
+        f'ip route add {API_ADDRESS} via {first.address}; '
+        f'{join} --ignore-preflight-errors SystemVerification'
     )
     for node in nodes:
         first.sh(f'kubectl label node {node.name} topology.kubernetes.io/zone=zone{node.number}')
@@ -116,7 +123,8 @@ def create(work, log, image, etcd, helm_version):
     first.sh('kubectl create -f -', yaml.safe_dump_all(_volumes(work)))
     eventually(
         lambda: first.sh(
-            'kubectl wait --for condition=Ready node --all; getent hosts kubernetes.default.svc.cluster.local'
+            'kubectl wait --for condition=Ready node --all; '
+            'getent hosts kubernetes.default.svc.cluster.local'
         )
     )
     return first

@@ -58,7 +58,8 @@ def access(store):
     )
     assert 'etcd_server_has_leader 1' in curl(f'http://{host}:2381/metrics')
     assert 'forbidden' in store.sh(
-        'kubectl --as system:serviceaccount:default:store-mainstay create configmap other 2>&1 || true'
+        'kubectl --as system:serviceaccount:default:store-mainstay create configmap '
+        'other 2>&1 || true'
     )
 
 
@@ -76,7 +77,10 @@ def scale(store):
 
 
 def upgrade(store):
-    """Changes the image's tag, and rolls back. The client keeps its certificate and its password."""
+    """Changes the image's tag, and rolls back.
+
+    The client keeps its certificate and its password.
+    """
     members, pods = store.check(), _pod_ids(store)
     store.upgrade('--set image.tag=next')
     assert store.check() == members and not _pod_ids(store) & pods
@@ -88,7 +92,10 @@ def upgrade(store):
 
 
 def credentials(store):
-    """Changes the password of root, renews the certificates, and rolls back. The pods must still shrink and grow the cluster."""
+    """Changes the password of root, renews the certificates, and rolls back.
+
+    The pods must still shrink and grow the cluster.
+    """
     store.sh(
         'echo changed >password.txt\n'
         + section_blocks(OPERATE, 'Change or reset the password of root')[0]
@@ -137,16 +144,20 @@ def _freeze_member(store, ordinal):
 
 
 def lost_quorum(store):
-    """Destroys three of five members while the client writes, and continues with the newer survivor."""
+    """Destroys three of five members while the client writes, and continues with the newer
+    survivor.
+    """
     store.scale(5)
     store.check(5)
-    # Without pod 4, each quorum includes a survivor, so the newer one holds every acknowledged write.
+    # Without pod 4, each quorum includes a survivor, so the newer one holds every acknowledged
+    # write.
     _freeze_member(store, 4)
     store.await_writes()
     for ordinal in (0, 3):
         _freeze_member(store, ordinal)
     store.sh(
-        'kubectl delete pvc data-store-mainstay-{0,3,4} --wait=false; kubectl delete pod store-mainstay-{0,3,4} --grace-period=1'
+        'kubectl delete pvc data-store-mainstay-{0,3,4} --wait=false; '
+        'kubectl delete pod store-mainstay-{0,3,4} --grace-period=1'
     )
 
     def compare():
@@ -167,7 +178,10 @@ def lost_quorum(store):
 
 
 def restore(store):
-    """Restores to a point in time. Then deletes the volume of pod 0 while the restore values are still set."""
+    """Restores to a point in time.
+
+    Then deletes the volume of pod 0 while the restore values are still set.
+    """
     eventually(lambda: store.ctl(0, 'backup now'))
     store.await_writes()
     store.stop_writer()
@@ -190,10 +204,13 @@ def restore(store):
 
 
 def copy(store):
-    """Restores a second release with one member and its own Secrets, from the output of `helm template`."""
+    """Restores a second release with one member and its own Secrets, from the output of
+    `helm template`.
+    """
     arguments = f'copy {CHART} -f values.yaml --set replicas=1'
     store.sh(
-        f'helm template {arguments} --dry-run=server -s templates/secrets.yaml | kubectl create -f -'
+        f'helm template {arguments} --dry-run=server -s templates/secrets.yaml | '
+        'kubectl create -f -'
     )
     render = f'helm template {arguments},auth.existingSecret=copy-mainstay-root,tls.source=secret,backup.to=,restore.from={BACKUPS}'
     render += ''.join(
@@ -209,7 +226,8 @@ def copy(store):
     second.start_writer('copy-mainstay-client-tls')
     for replicas in (1, 1, 2):
         store.sh(
-            f'{render},replicas={replicas} --set "restore.args={{--at=latest}}" | kubectl apply -f -'
+            f'{render},replicas={replicas} --set "restore.args={{--at=latest}}" | '
+            'kubectl apply -f -'
         )
         second.check(replicas)
     (second.files / 'stop').touch()

@@ -26,7 +26,8 @@ def run_stages(node, names):
         began = time.monotonic()
         STAGES[name](store)
         print(
-            f'{name:<14}{time.monotonic() - began:5.0f} s  passed, after {len(store.acknowledged())} acknowledged writes'
+            f'{name:<14}{time.monotonic() - began:5.0f} s  passed, '
+            f'after {len(store.acknowledged())} acknowledged writes'
         )
     print(f'{len(names)} stages passed')
 

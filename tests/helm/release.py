@@ -47,7 +47,8 @@ class Release:
                 (self.files / name).write_bytes(base64.b64decode(value))
         self.sh(
             f'rm -f {self.name}/stop; '
-            f'setsid -f python3 writer.py {self.pods} {self.name} >>{self.name}/acknowledged 2>>/var/log/writer.log'
+            f'setsid -f python3 writer.py {self.pods} {self.name} >>{self.name}/acknowledged '
+            '2>>/var/log/writer.log'
         )
 
     def stop_writer(self):
@@ -69,7 +70,8 @@ class Release:
         )
 
     def check(self, replicas=3):
-        """Checks that exactly the pods are voters of the same cluster, and that each has every acknowledged write.
+        """Checks that exactly the pods are voters of the same cluster, and that each has every
+        acknowledged write.
 
         Returns the member IDs.
         """

@@ -1,7 +1,8 @@
 """Usage: writer.py STATEFULSET DIRECTORY
 
-Runs on a node, and writes new keys to pods 0 to 4 until DIRECTORY/stop exists. Prints the key, the value and the revision of
-each acknowledged write. DIRECTORY has the file `password`, and with TLS also tls.crt, tls.key and ca.crt.
+Runs on a node, and writes new keys to pods 0 to 4 until DIRECTORY/stop exists. Prints the key, the
+value and the revision of each acknowledged write. DIRECTORY has the file `password`, and with TLS
+also tls.crt, tls.key and ca.crt.
 """
 
 import base64

@@ -1,6 +1,8 @@
-"""Tests the page of `mainstayctl console` in headless Chromium, against real members. tools/dev interop runs it.
+"""Tests the page of `mainstayctl console` in headless Chromium, against real members. tools/dev
+interop runs it.
 
-The environment variable MAINSTAY_ETCD names an etcd binary. tests/integration/operator/console_test.py tests the HTTP server.
+The environment variable MAINSTAY_ETCD names an etcd binary.
+tests/integration/operator/console_test.py tests the HTTP server.
 """
 
 import base64
@@ -46,7 +48,11 @@ def put(member, key, value_bytes, **fields):
 
 class ConsolePageTest(FastTestCase):
     def open(self, link):
-        """Opens a tab. When the test ends, checks that the page has had no error and has loaded nothing from outside."""
+        """Opens a tab.
+
+        When the test ends, checks that the page has had no error and has loaded nothing from
+        outside.
+        """
         tab = Tab(browser, link)
         self.addCleanup(tab.close)
         self.addCleanup(self.check_page, tab, link.partition('#')[0])
@@ -60,7 +66,8 @@ class ConsolePageTest(FastTestCase):
 
     def check_page(self, tab, origin):
         self.assertEqual(tab.events('Runtime.exceptionThrown'), [])
-        # The network's entries report error responses, which some tests provoke. Violations of the policy have another source.
+        # The network's entries report error responses, which some tests provoke. Violations of the
+        # policy have another source.
         self.assertEqual(
             [
                 event
@@ -114,7 +121,8 @@ class ConsolePageTest(FastTestCase):
         )  # These are the console's own requests.
         self.assertTrue(
             tab.evaluate(
-                'Chart.getChart("requests").data.datasets.some(series => series.data.some(point => point.y > 0))'
+                'Chart.getChart("requests").data.datasets.some(series => series.data.some(point '
+                '=> point.y > 0))'
             )
         )
         wait_until(
@@ -127,7 +135,8 @@ class ConsolePageTest(FastTestCase):
 
         first.kill()
         tab.wait_for_text(
-            f'2 of 3\nCannot survive another failure.*warning\nmembers\n{first.name} does not respond'
+            '2 of 3\nCannot survive another failure.*warning\nmembers\n'
+            f'{first.name} does not respond'
         )
         tab.wait_for_text(f'({second.name}|{third.name}) in term', '#elections li:first-child')
         second.kill()

@@ -1,7 +1,8 @@
 """Tests Mainstay against a real etcd and the official clients. See docs/internals/testing.md.
 
-The command installs what it needs, builds etcd and the other tools from the Go modules that tests/go/go.mod
-pins, and runs the steps in parallel. A step that skips a test fails. The logs are in build/interop/logs.
+The command installs what it needs, builds etcd and the other tools from the Go modules that
+tests/go/go.mod pins, and runs the steps in parallel. A step that skips a test fails. The logs are
+in build/interop/logs.
 """
 
 import argparse

@@ -1,15 +1,21 @@
 """Tests migration from a stock etcd to Mainstay and back.
 
-ETCD is an etcd 3.5, 3.6 or 3.7 binary, unless a line below names another version. BIN is the directory of Mainstay's
-binaries.
+ETCD is an etcd 3.5, 3.6 or 3.7 binary, unless a line below names another version. BIN is the
+directory of Mainstay's binaries.
 
-  migration single ETCD BIN                  one Mainstay member: kill -9, --wal-dir, restored directories, operator mistakes
-  migration rolling ETCD BIN [RATE]          three members, swapped one by one under RATE puts per second (default 1000)
-  migration refused ETCD BIN                 a cluster of ETCD, which must be 3.4, survives attempts to join it
-  migration newer ETCD BIN                   a cluster of ETCD, which must be 3.8, is refused until it is downgraded
-  migration fixture ETCD DIRECTORY           writes DIRECTORY/etcd-X.Y.tar.gz for tests/integration/disk
+  migration single ETCD BIN                  one Mainstay member: kill -9, --wal-dir, restored
+  directories, operator mistakes
+  migration rolling ETCD BIN [RATE]          three members, swapped one by one under RATE puts per
+  second (default 1000)
+  migration refused ETCD BIN                 a cluster of ETCD, which must be 3.4, survives attempts
+  to join it
+  migration newer ETCD BIN                   a cluster of ETCD, which must be 3.8, is refused until
+  it is downgraded
+  migration fixture ETCD DIRECTORY           writes DIRECTORY/etcd-X.Y.tar.gz for
+  tests/integration/disk
 
-The tests run the commands that are printed in docs/migration/. Exit status 77 means that the test was skipped.
+The tests run the commands that are printed in docs/migration/. Exit status 77 means that the test
+was skipped.
 """
 
 import contextlib
@@ -92,7 +98,9 @@ def documented(name, member, may_fail=False, **variables):
 
 
 def swap(member, *flags):
-    """Starts a stopped member with the other binary: Mainstay if it ran etcd, and etcd if it ran Mainstay."""
+    """Starts a stopped member with the other binary: Mainstay if it ran etcd, and etcd if it ran
+    Mainstay.
+    """
     if member.binary == ETCD:
         member.binary = MAINSTAY
     else:
@@ -253,7 +261,8 @@ def restored_beside_etcd(etcdutl):
         theirs.start()
         same(ours.contents(), written)
     passed(
-        'a restored member forms a quorum with a restored etcd, and refuses an etcd that was left out'
+        'a restored member forms a quorum with a restored etcd, '
+        'and refuses an etcd that was left out'
     )
 
 
@@ -271,7 +280,10 @@ def single():
 
 
 class Writers:
-    """Threads that call write(n) for n = 0, 1, ... at `rate` calls per second. They catch up if they fall behind."""
+    """Threads that call write(n) for n = 0, 1, ... at `rate` calls per second.
+
+    They catch up if they fall behind.
+    """
 
     def __init__(self, count, rate, write):
         self.done, self.errors, self.stopping, self.began = (
@@ -408,7 +420,8 @@ def roll(rate):
         same([membership(member) for member in members], before)
         same({cluster_version(member) for member in members}, {VERSION})
     passed(
-        f'three members migrated and rolled back: {len(writers.done)} puts, {reached:.0f} per second, '
+        f'three members migrated and rolled back: {len(writers.done)} puts, '
+        f'{reached:.0f} per second, '
         f'{len(set(retries))} retried, none failed'
     )
 
@@ -458,7 +471,9 @@ def snapshots_in_a_mixed_cluster():
 
 
 def downgrade():
-    """Downgrades a Mainstay cluster with a newer cluster version, and replaces its members with this etcd one by one."""
+    """Downgrades a Mainstay cluster with a newer cluster version, and replaces its members with
+    this etcd one by one.
+    """
     with etcd_members(3) as members:
         for member in members:
             member.binary = MAINSTAY
@@ -561,7 +576,10 @@ def rolling(rate='1000'):
 
 
 def assert_joins_are_refused(old, reason):
-    """Tries both ways to join the cluster of the etcd member `old`. Checks that Mainstay logs `reason`, and that etcd keeps serving."""
+    """Tries both ways to join the cluster of the etcd member `old`.
+
+    Checks that Mainstay logs `reason`, and that etcd keeps serving.
+    """
 
     def assert_refused(*flags):
         new.launch(*flags)
@@ -593,7 +611,10 @@ def refused():
 
 
 class NewerEtcd(TestCase):
-    """Mainstay refuses a cluster at version 3.8, and advises a downgrade. A takeover and a restore then work."""
+    """Mainstay refuses a cluster at version 3.8, and advises a downgrade.
+
+    A takeover and a restore then work.
+    """
 
     ADVICE = 'etcdctl downgrade enable 3.7'
     cluster_flags = ('--heartbeat-interval=50', '--election-timeout=500')

@@ -1,6 +1,7 @@
 """Usage: MAINSTAY_ETCD=BINARY shadow_test.py BIN_DIR [TEST...]
 
-Tests a shadow beside three members of etcd 3.5, 3.6 or 3.7 with authentication. It needs user namespaces, and etcdutl beside etcd.
+Tests a shadow beside three members of etcd 3.5, 3.6 or 3.7 with authentication. It needs user
+namespaces, and etcdutl beside etcd.
 """
 
 import base64
@@ -102,7 +103,10 @@ class ShadowTest(TestCase):
 
     @contextlib.contextmanager
     def load(self, may_retry=False):
-        """Writes, deletes and reads through all voters. Yields a function that waits for more such requests."""
+        """Writes, deletes and reads through all voters.
+
+        Yields a function that waits for more such requests.
+        """
 
         def run():
             while not stop.wait(0.01):
@@ -165,7 +169,8 @@ class ShadowTest(TestCase):
         small.flags, small.binary = self.shadow.flags, self.c.work / 'on-small-disk'
         small.binary.write_text(
             '#!/usr/bin/env -S unshare --map-root-user --mount sh -e\n'
-            f'mount -t tmpfs -o size=80m,mode=700 small {small.dir}\nexec {binary("mainstay")} "$@"\n'
+            f'mount -t tmpfs -o size=80m,mode=700 small {small.dir}\n'
+            f'exec {binary("mainstay")} "$@"\n'
         )
         small.binary.chmod(0o755)
         small.start()

@@ -19,7 +19,8 @@ class Split(AssertionError):
 def runs_mainstay(node):
     """Returns whether the node's member is Mainstay. Raises CommandFailed if no member responds."""
     versions = node.sh(
-        'curl -fsm 30 http://127.0.0.1:2381/metrics | grep -E "^(etcd_server_version|mainstay_build_info)"'
+        'curl -fsm 30 http://127.0.0.1:2381/metrics | grep -E '
+        '"^(etcd_server_version|mainstay_build_info)"'
     )
     return 'mainstay_build_info' in versions
 
@@ -36,8 +37,9 @@ def _pod(image, command):
 class Checks:
     """The expected state of one cluster.
 
-    A record is a ConfigMap with random content, whose creation an API server has acknowledged. The workload is a
-    DaemonSet, whose processes must keep running whatever happens to the control plane.
+    A record is a ConfigMap with random content, whose creation an API server has acknowledged. The
+    workload is a DaemonSet, whose processes must keep running whatever happens to the control
+    plane.
     """
 
     def __init__(self, cluster):
@@ -74,7 +76,10 @@ class Checks:
         )
 
     def write_record(self, node):
-        """Creates a record through the node's API server, and returns its name. Waits until that succeeds."""
+        """Creates a record through the node's API server, and returns its name.
+
+        Waits until that succeeds.
+        """
 
         def create():
             # An attempt that timed out may still take effect, so each one has a new name.
@@ -89,12 +94,18 @@ class Checks:
         return eventually(create)
 
     def stored_records(self, node):
-        """Returns the key-values of the records in the node's member, by name. The read is linearizable."""
+        """Returns the key-values of the records in the node's member, by name.
+
+        The read is linearizable.
+        """
         kvs = node.ctl(f'get --prefix {PREFIX}').get('kvs', [])
         return {base64.b64decode(kv['key']).decode().rpartition('/')[2]: kv for kv in kvs}
 
     def check_member(self, node):
-        """Waits until the node's member serves a read. Its first response must contain every record, unchanged."""
+        """Waits until the node's member serves a read.
+
+        Its first response must contain every record, unchanged.
+        """
         stored = eventually(lambda: self.stored_records(node))
         if self.records and not stored:
             holders = [
@@ -104,7 +115,8 @@ class Checks:
             ]
             assert holders, 'no member has any record'
             raise Split(
-                f'{node.name} serves a store without any record, while {" and ".join(holders)} serve the records'
+                f'{node.name} serves a store without any record, '
+                f'while {" and ".join(holders)} serve the records'
             )
         for name, (content, version) in self.records.items():
             assert name in stored, (
@@ -174,7 +186,8 @@ class Checks:
                 node.ctl(f'endpoint hashkv --rev {revision}')[0]['HashKV']
                 for node in self.cluster.joined
             ]
-            # A hash covers the revisions since the last compaction, and the API servers compact at any time.
+            # A hash covers the revisions since the last compaction, and the API servers compact at
+            # any time.
             require(
                 len({max(reply['compact_revision'], 0) for reply in replies}) == 1,
                 f'the compactions differ: {replies}',
@@ -200,10 +213,13 @@ class Checks:
             )
 
     def wait_for_healthy_voters(self, node, command='mainstayctl status'):
-        """Repeats the status `command` on the node until it reports a healthy voter for each joined node."""
+        """Repeats the status `command` on the node until it reports a healthy voter for each joined
+        node.
+        """
 
         def attempt():
-            # The exit status also reflects other findings, such as a slow disk or a missing backup key.
+            # The exit status also reflects other findings, such as a slow disk or a missing backup
+            # key.
             output, count = node.sh(f'{command.strip()} 2>&1 || true'), len(self.cluster.joined)
             require(f'{count} of {count} voters healthy' in output, output)
 

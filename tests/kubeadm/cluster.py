@@ -11,7 +11,8 @@ from tests.harness.docs import section_blocks
 from tests.kubeadm import images
 from tests.kubeadm.nodes import start_nodes
 
-# Each cluster starts with one of these versions of Kubernetes. The documentation is written for the newer one.
+# Each cluster starts with one of these versions of Kubernetes. The documentation is written for the
+# newer one.
 OLD_KUBERNETES, KUBERNETES = '1.33.4', '1.34.3'
 STACKED = 'kubernetes/kubeadm-stacked.md'
 BACKUPS = ('backups/kubeadm.md', 'Backups under kubeadm')
@@ -37,7 +38,10 @@ class Software:
 
 
 def merge(base, addition):
-    """Returns the YAML value `base` extended by `addition`. As in a patch, list items with the same name are merged."""
+    """Returns the YAML value `base` extended by `addition`.
+
+    As in a patch, list items with the same name are merged.
+    """
     if isinstance(base, dict):
         return base | {key: merge(base.get(key), value) for key, value in addition.items()}
     if isinstance(base, list):
@@ -51,7 +55,9 @@ def merge(base, addition):
 
 
 def substitute(text, example, actual):
-    """Returns `text` with the value `actual` in place of the documentation's `example`, which must occur in it."""
+    """Returns `text` with the value `actual` in place of the documentation's `example`, which must
+    occur in it.
+    """
     assert example in text, f'the documentation no longer shows "{example}" in:\n{text}'
     return text.replace(example, actual)
 
@@ -63,7 +69,10 @@ def published_image():
 
 
 class Cluster:
-    """Three nodes, of which `joined` are in the cluster. With `store` "etcd", it is a stock cluster of OLD_KUBERNETES."""
+    """Three nodes, of which `joined` are in the cluster.
+
+    With `store` "etcd", it is a stock cluster of OLD_KUBERNETES.
+    """
 
     def __init__(self, software, store, work, logs):
         """Starts the nodes and installs the software on them."""
@@ -127,7 +136,10 @@ class Cluster:
         node.sh(f'install -D -m 600 /dev/stdin {self.key_file}', self._key)
 
     def init(self):
-        """Runs `kubeadm init` on the first node. With Mainstay as the store, backups are turned on."""
+        """Runs `kubeadm init` on the first node.
+
+        With Mainstay as the store, backups are turned on.
+        """
         text = section_blocks(STACKED, '2. Configure kubeadm', 'yaml')[0]
         documents = {document['kind']: document for document in yaml.safe_load_all(text)}
         for kind in ('InitConfiguration', 'ClusterConfiguration', 'KubeletConfiguration'):

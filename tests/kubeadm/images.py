@@ -15,7 +15,9 @@ CONTROL_PLANE = ('kube-apiserver', 'kube-controller-manager', 'kube-scheduler')
 
 
 def image_names(kubernetes, version):
-    """Returns the full name of each image that kubeadm `version` uses, by its short name such as "pause"."""
+    """Returns the full name of each image that kubeadm `version` uses, by its short name such as
+    "pause".
+    """
     names = run_or_exit(
         kubernetes / version / 'bin/kubeadm',
         'config',
@@ -30,7 +32,10 @@ def image_names(kubernetes, version):
 
 
 def find_or_build_package(directory):
-    """Returns a directory with Mainstay's image and archive. If `directory` is None, they are built from the working tree."""
+    """Returns a directory with Mainstay's image and archive.
+
+    If `directory` is None, they are built from the working tree.
+    """
     if directory is None:
         prepare(
             'packaging Mainstay',
@@ -52,17 +57,19 @@ def _pack(root, layout, *config):
 
 
 def _copy_libraries(root, programs):
-    # A Go program can need the dynamic loader although ldd lists nothing for it, so the list includes a shell.
-    # ldd fails for a static program, which needs nothing.
+    # A Go program can need the dynamic loader although ldd lists nothing for it, so the list
+    # includes a shell. ldd fails for a static program, which needs nothing.
     listed = subprocess.run(['ldd', '/bin/sh', *programs], capture_output=True, text=True).stdout
     run_or_exit('cp', '-L', '--parents', '-t', root, *set(re.findall(r'(/\S+) \(0x', listed)))
 
 
 def make_kubernetes_image(kubernetes, version, directory):
-    """Makes one small image that stands for pause and for all programs of the control plane. Returns its OCI layout.
+    """Makes one small image that stands for pause and for all programs of the control plane.
 
-    The image contains only BusyBox. The pods mount the programs from the node's /opt/kube, and the image's PATH selects
-    those of `version`.
+    Returns its OCI layout.
+
+    The image contains only BusyBox. The pods mount the programs from the node's /opt/kube, and the
+    image's PATH selects those of `version`.
     """
     with tempfile.TemporaryDirectory() as name:
         root = pathlib.Path(name)

@@ -1,4 +1,6 @@
-"""Takes kubeadm clusters with real kubelets through their life cycle. See docs/internals/testing.md.
+"""Takes kubeadm clusters with real kubelets through their life cycle.
+
+See docs/internals/testing.md.
 
 A stage also runs the stages that it builds on. The logs are in build/kubeadm/logs.
 """
@@ -51,7 +53,9 @@ STAGES = {
 
 
 def select_stages(names):
-    """Returns the names together with those of the stages that they build on, in the order of STAGES."""
+    """Returns the names together with those of the stages that they build on, in the order of
+    STAGES.
+    """
     selected = set(names or STAGES)
     for name in reversed(STAGES):
         if name in selected:
@@ -74,7 +78,10 @@ def prepare_software(args, stores):
 
 
 def run_cluster(software, store, names, results):
-    """Runs the stages on a new cluster until one fails. Adds each one's exception to `results`, or None if it passed."""
+    """Runs the stages on a new cluster until one fails.
+
+    Adds each one's exception to `results`, or None if it passed.
+    """
     logs = OUT / 'logs' / store
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
@@ -92,12 +99,14 @@ def run_cluster(software, store, names, results):
             except Exception as error:
                 results[name] = error
                 print(
-                    f'{name:<16}{time.monotonic() - began:5.0f} s  FAILED\n{traceback.format_exc()}The logs are in {logs}.'
+                    f'{name:<16}{time.monotonic() - began:5.0f} s  FAILED\n'
+                    f'{traceback.format_exc()}The logs are in {logs}.'
                 )
                 return
             results[name] = None
             print(
-                f'{name:<16}{time.monotonic() - began:5.0f} s  passed, with {len(checks.records)} records on every member'
+                f'{name:<16}{time.monotonic() - began:5.0f} s  passed, '
+                f'with {len(checks.records)} records on every member'
             )
     finally:
         stop_nodes(WORK, logs)
@@ -124,7 +133,8 @@ def report(names, results):
     """Prints the summary, and returns the exit status."""
     failed = [name for name, error in results.items() if error]
     print(
-        f'{len(results) - len(failed)} stages passed, {len(failed)} failed, {len(names) - len(results)} did not run'
+        f'{len(results) - len(failed)} stages passed, {len(failed)} failed, '
+        f'{len(names) - len(results)} did not run'
     )
     return 1 if failed else 0
 

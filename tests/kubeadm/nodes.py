@@ -17,7 +17,8 @@ from tests.harness.docs import section_blocks
 from tests.harness.prepare import cannot_run
 
 SCRIPT = pathlib.Path(__file__).with_name('nodes.sh')
-# The limit of every command and every wait. Most of them take a few seconds, but test machines are often overloaded.
+# The limit of every command and every wait. Most of them take a few seconds, but test machines are
+# often overloaded.
 TIMEOUT_S = 900
 
 
@@ -62,11 +63,17 @@ class Node:
         self._connection_variables, _ = section_blocks('kubernetes/replace-etcd.md', '1. Prepare')
 
     def path(self, path):
-        """Returns where this machine sees the node's file `path`. That does not work for the node's own mounts."""
+        """Returns where this machine sees the node's file `path`.
+
+        That does not work for the node's own mounts.
+        """
         return self.work / self.name / path.lstrip('/')
 
     def sh(self, script, stdin=''):
-        """Runs a Bash script as root in /root, and returns its standard output. Raises CommandFailed if it fails."""
+        """Runs a Bash script as root in /root, and returns its standard output.
+
+        Raises CommandFailed if it fails.
+        """
         with open(self.log, 'a') as log:
             print(f'[{time.strftime("%T")}] {self.name}$ {script.strip()}', file=log, flush=True)
             command = [
@@ -110,11 +117,16 @@ class Node:
         return self.sh(f'pgrep -x {program} || [ $? = 1 ]').split()
 
     def install_kubernetes(self, version):
-        """Makes kubeadm, kubectl and the kubelet those of `version`. A running kubelet is not restarted."""
+        """Makes kubeadm, kubectl and the kubelet those of `version`.
+
+        A running kubelet is not restarted.
+        """
         self.sh(f'ln -sf /opt/kube/{version}/bin/{{kubeadm,kubectl,kubelet}} /usr/local/bin/')
 
     def import_image(self, layout, names, tag='latest'):
-        """Imports the OCI layout, whose only tag must be `tag`, and gives the image the full `names`."""
+        """Imports the OCI layout, whose only tag must be `tag`, and gives the image the full
+        `names`.
+        """
         shutil.copytree(layout, self.path(f'/root/images/{layout.name}'))
         self.sh(f"""tar -c -C images/{layout.name} . | ctr -n k8s.io images import --base-name localhost/{layout.name} -
                     ctr -n k8s.io images tag localhost/{layout.name}:{tag} {shlex.join(names)}""")
@@ -130,7 +142,10 @@ class Node:
 
 
 def run_on_all(nodes, script):
-    """Runs the script on the nodes at the same time. Raises CommandFailed if it fails on one of them."""
+    """Runs the script on the nodes at the same time.
+
+    Raises CommandFailed if it fails on one of them.
+    """
     pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
     results = pool.map(lambda node: node.sh(script), nodes)
     pool.shutdown(
@@ -140,7 +155,10 @@ def run_on_all(nodes, script):
 
 
 def start_nodes(work, count, kubernetes, pause_image, log):
-    """Starts `count` nodes in the new directory `work`, and returns them. Call stop_nodes() even if this fails."""
+    """Starts `count` nodes in the new directory `work`, and returns them.
+
+    Call stop_nodes() even if this fails.
+    """
     done = subprocess.run(
         [SCRIPT, work, 'up', str(count), kubernetes, pause_image], capture_output=True, text=True
     )
@@ -149,7 +167,10 @@ def start_nodes(work, count, kubernetes, pause_image, log):
 
 
 def stop_nodes(work, logs=None):
-    """Ends the nodes in `work`, if there are any, and deletes that directory. First copies their logs to `logs`."""
+    """Ends the nodes in `work`, if there are any, and deletes that directory.
+
+    First copies their logs to `logs`.
+    """
     if not work.exists():
         return
     try:
@@ -162,7 +183,9 @@ def stop_nodes(work, logs=None):
 
 
 def _check_machine():
-    """Exits with an explanation if the machine cannot run the nodes. requirements.sh has checked the user and the cgroups."""
+    """Exits with an explanation if the machine cannot run the nodes. requirements.sh has checked
+    the user and the cgroups.
+    """
     tools = (
         'busybox',
         'containerd',
@@ -189,13 +212,17 @@ def _check_machine():
     )
     if done.returncode != 0:
         cannot_run(
-            f'the nodes need namespaces, a bridge and veth devices ({" ".join(done.stderr.split())}); use a virtual machine'
+            'the nodes need namespaces, a bridge and veth devices '
+            f'({" ".join(done.stderr.split())}); use a virtual machine'
         )
 
 
 @contextlib.contextmanager
 def claim_nodes(work):
-    """Exits unless this process can run nodes in `work` and is the only one to do so. Turns stop signals into SystemExit."""
+    """Exits unless this process can run nodes in `work` and is the only one to do so.
+
+    Turns stop signals into SystemExit.
+    """
     sys.stdout.reconfigure(line_buffering=True)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit('interrupted'))

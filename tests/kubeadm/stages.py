@@ -73,7 +73,8 @@ def _check_served_certificates(node):
     files = _certificates(node)
     for name, port in (('server', 2379), ('peer', 2380)):
         connect = (
-            f'openssl s_client -connect {node.address}:{port} -verify_return_error -CAfile {PKI}/ca.crt '
+            f'openssl s_client -connect {node.address}:{port} -verify_return_error '
+            f'-CAfile {PKI}/ca.crt '
             f'-cert {PKI}/peer.crt -key {PKI}/peer.key | openssl x509 -noout -fingerprint'
         )
         served = eventually(lambda: node.sh(connect))
@@ -81,7 +82,10 @@ def _check_served_certificates(node):
 
 
 def renew(cluster, checks):
-    """Renews the certificates on every node. Each member must present the new ones without a restart."""
+    """Renews the certificates on every node.
+
+    Each member must present the new ones without a restart.
+    """
     for node in cluster.nodes:
         before, pids = _certificates(node), node.pids('etcd')
         node.sh(*section_blocks(MAINTENANCE, 'Renew the certificates'))
@@ -105,10 +109,14 @@ def _erase_member(cluster, checks, node):
 
 
 def lost_disk(cluster, checks):
-    """Restarts members on an empty data directory. Each must rejoin, and must never serve an empty store."""
+    """Restarts members on an empty data directory.
+
+    Each must rejoin, and must never serve an empty store.
+    """
     first, second, _ = cluster.nodes
     assert ',' not in _flag(first, '--initial-cluster'), 'the first node is not a founder'
-    # Whether a founder serves before its peers reach it can be a race, so the first node gets three tries.
+    # Whether a founder serves before its peers reach it can be a race, so the first node gets three
+    # tries.
     for node in (first, second, first, first):
         _erase_member(cluster, checks, node)
         node.sh('systemctl start kubelet')
@@ -117,7 +125,10 @@ def lost_disk(cluster, checks):
 
 
 def _check_stays_stopped(node):
-    """Waits until the kubelet has restarted the node's member twice. The member must not serve in the meantime."""
+    """Waits until the kubelet has restarted the node's member twice.
+
+    The member must not serve in the meantime.
+    """
 
     def starts():
         # The name of a log file is the number of the container's start.
@@ -128,7 +139,8 @@ def _check_stays_stopped(node):
 
     def restarted():
         if node.sh(
-            'mainstayctl --dial-timeout 1s --command-timeout 1s get /written-alone --print-value-only || true'
+            'mainstayctl --dial-timeout 1s --command-timeout 1s get /written-alone '
+            '--print-value-only || true'
         ).strip():
             raise Split(
                 f'the member on {node.name} serves its own store again after it has stopped'
@@ -141,7 +153,10 @@ def _check_stays_stopped(node):
 
 
 def founder_window(cluster, checks):
-    """Restarts the first node's member empty and cut off, and writes to it. It must stop once its peers reach it."""
+    """Restarts the first node's member empty and cut off, and writes to it.
+
+    It must stop once its peers reach it.
+    """
     first, *others = cluster.nodes
     _erase_member(cluster, checks, first)
     for other in others:
@@ -166,7 +181,8 @@ def founder_window(cluster, checks):
         ):
             raise  # The members share one store, so this is another failure.
         raise Split(
-            'node1 and the other two members both accept writes, three minutes after they could reach each other'
+            'node1 and the other two members both accept writes, '
+            'three minutes after they could reach each other'
         ) from error
     _check_stays_stopped(first)
     first.sh(*section_blocks('kubernetes/failures.md', 'A member loses its disk'))
@@ -198,12 +214,17 @@ def _wait_for_archive(node):
 
 
 def _backup_variables(node):
-    """Returns a line of shell that sets the variables with which the documentation names the backups."""
+    """Returns a line of shell that sets the variables with which the documentation names the
+    backups.
+    """
     return f'URL={_flag(node, "--backup-to")} KEY={_flag(node, "--backup-key-file")}\n'
 
 
 def restore(cluster, checks):
-    """Restores all members to a point in time. Earlier records must be back, and later ones must be gone."""
+    """Restores all members to a point in time.
+
+    Earlier records must be back, and later ones must be gone.
+    """
     first = cluster.nodes[0]
     stop_clients, stop_member, plan, start, restart_kubelet = section_blocks(
         'backups/restore.md', 'Under Kubernetes'
@@ -238,7 +259,10 @@ def restore(cluster, checks):
 
 
 def reset(cluster, checks):
-    """Resets the first node and joins it again, at first without its backup key. It must become a new member."""
+    """Resets the first node and joins it again, at first without its backup key.
+
+    It must become a new member.
+    """
     first, second, _ = cluster.nodes
     reset_node, print_join_command = section_blocks(MAINTENANCE, 'Reset a node and join it again')
     cluster.route_endpoint_to(second)
@@ -259,7 +283,10 @@ def reset(cluster, checks):
 
 
 def _destroy_quorum_during_writes(lost, survivor):
-    """Destroys the two `lost` members while a client writes to the survivor. Returns the acknowledged keys."""
+    """Destroys the two `lost` members while a client writes to the survivor.
+
+    Returns the acknowledged keys.
+    """
     # Once one member is gone, no write is acknowledged unless the survivor holds it.
     _destroy_member(lost[0])
     loop = 'until [ -e stop-writing ]; do key=/written/$((++n)); mainstayctl put $key value >&2 && echo $key; done'
@@ -276,7 +303,10 @@ def _destroy_quorum_during_writes(lost, survivor):
 
 
 def quorum_loss(cluster, checks):
-    """Destroys two members. The third must continue with all acknowledged writes, and the other nodes must join it."""
+    """Destroys two members.
+
+    The third must continue with all acknowledged writes, and the other nodes must join it.
+    """
     *lost, survivor = cluster.nodes
     cluster.route_endpoint_to(survivor)
     _, last_revision = checks.records[checks.write_record(survivor)]
@@ -309,7 +339,10 @@ def quorum_loss(cluster, checks):
 
 
 def _wait_for_switch(cluster, checks, node, store):
-    """Waits until the node runs `store` and all members are healthy. The member must have kept its data."""
+    """Waits until the node runs `store` and all members are healthy.
+
+    The member must have kept its data.
+    """
     eventually(
         lambda: require(
             runs_mainstay(node) == (store == 'mainstay'), f'{node.name} does not run {store}'
@@ -322,7 +355,9 @@ def _wait_for_switch(cluster, checks, node, store):
 
 
 def _edit_cluster_configuration(node, edit):
-    """Calls `edit` on the ClusterConfiguration in the ConfigMap kubeadm-config, and stores the result."""
+    """Calls `edit` on the ClusterConfiguration in the ConfigMap kubeadm-config, and stores the
+    result.
+    """
     text = eventually(
         lambda: node.kubectl(
             '-n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}'
@@ -339,7 +374,10 @@ def _edit_cluster_configuration(node, edit):
 
 
 def takeover(cluster, checks):
-    """Replaces etcd with Mainstay, one node at a time. All IDs, records and resource versions must stay."""
+    """Replaces etcd with Mainstay, one node at a time.
+
+    All IDs, records and resource versions must stay.
+    """
     (switch,) = section_blocks(REPLACE, '2. Switch each node')
     cluster.nodes[0].sh(section_blocks(REPLACE, '1. Prepare')[1])
     for node in cluster.nodes:
@@ -364,7 +402,10 @@ def takeover(cluster, checks):
 
 
 def upgrade(cluster, checks):
-    """Upgrades Kubernetes by one minor version. The members must keep Mainstay's image, their patch and their data."""
+    """Upgrades Kubernetes by one minor version.
+
+    The members must keep Mainstay's image, their patch and their data.
+    """
     on_first, on_others = (
         block.strip() for block in section_blocks(MAINTENANCE, 'Upgrade Kubernetes')
     )
@@ -388,7 +429,8 @@ def upgrade(cluster, checks):
         assert version == f'v{KUBERNETES}', (
             f'the API server on {node.name} has the version {version}'
         )
-    # The documentation warns that an upgrade renews nothing if the member's manifest stays the same.
+    # The documentation warns that an upgrade renews nothing if the member's manifest stays the
+    # same.
     last = cluster.nodes[-1]
     before = _certificates(last)
     last.sh(on_others + UPGRADE_FLAGS)
@@ -420,13 +462,17 @@ def _wait_for_equal(node):
     eventually(
         lambda: _at_shadow(
             node,
-            'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: *equal"',
+            'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: '
+            '*equal"',
         )
     )
 
 
 def shadow_undo(cluster, checks):
-    """Adds a shadow. It undoes a bad edit from its history, and the deletion of a namespace from its backups."""
+    """Adds a shadow.
+
+    It undoes a bad edit from its history, and the deletion of a namespace from its backups.
+    """
     first = cluster.nodes[0]
     _at_shadow(first, *section_blocks(SHADOW, 'Under kubeadm'))
     checks.learners = ['shadow']
@@ -439,7 +485,8 @@ def shadow_undo(cluster, checks):
 
     first.kubectl('create namespace shop')
     first.kubectl(
-        f'-n shop create deployment web --image {cluster.pause_image} -- sh -c "trap exit TERM; sleep 1d & wait"'
+        f'-n shop create deployment web --image {cluster.pause_image} -- sh -c "trap exit TERM; '
+        'sleep 1d & wait"'
     )
     good, moment = rolled_out(), datetime.datetime.now(datetime.timezone.utc).isoformat()
     first.kubectl('-n shop set image deploy/web "*=missing"')
@@ -457,7 +504,8 @@ def shadow_upgrade(cluster, checks):
     for node in cluster.nodes:
         node.install_kubernetes(KUBERNETES)
     first.sh(
-        f'kubeadm upgrade apply v{KUBERNETES} --yes --patches /etc/kubernetes/patches {UPGRADE_FLAGS}; systemctl restart kubelet'
+        f'kubeadm upgrade apply v{KUBERNETES} --yes --patches /etc/kubernetes/patches '
+        f'{UPGRADE_FLAGS}; systemctl restart kubelet'
     )
     eventually(
         lambda: first.sh(

@@ -1,6 +1,7 @@
 """Usage: client_test.py BIN_DIR
 
-Installs the client library, builds the documented example against that installation, and runs the example.
+Installs the client library, builds the documented example against that installation, and runs the
+example.
 """
 
 import shutil

@@ -56,7 +56,9 @@ def compile_commands():
 
 
 def skips_guard_page(prologue, arm):
-    """Returns whether one instruction lowers the stack pointer by more than the compiler would between two probes."""
+    """Returns whether one instruction lowers the stack pointer by more than the compiler would
+    between two probes.
+    """
     if arm:  # sub sp, sp, #PAGES, lsl #12
         return any(
             word & 0xFFC003FF == 0xD14003FF and word >> 10 & 0xFFF > 16
@@ -168,7 +170,8 @@ class HardeningTest(TestCase):
                 if kind == 'FUNC' and binding != 'LOCAL'
             ]
             self.assertTrue(functions)
-            # A function with a C name, or the global operator new or delete, would replace the application's.
+            # A function with a C name, or the global operator new or delete, would replace the
+            # application's.
             self.assertEqual(
                 [symbol for symbol in functions if re.match('[^_]|_Zn[wa]m$|_Zd[la]Pvm?$', symbol)],
                 [],

@@ -1,8 +1,9 @@
-"""Tests the packages that tools/dev release wrote to build/package, and runs the commands of the installation guide.
+"""Tests the packages that tools/dev release wrote to build/package, and runs the commands of the
+installation guide.
 
-Needs root. The script works on overlays in separate mount, PID and network namespaces, so it does not modify the
-Debian root directories and leaves no process or mount behind. A test whose tool is not in $PATH is reported as
-skipped, and the exit status is then 77.
+Needs root. The script works on overlays in separate mount, PID and network namespaces, so it does
+not modify the Debian root directories and leaves no process or mount behind. A test whose tool is
+not in $PATH is reported as skipped, and the exit status is then 77.
 """
 
 import argparse
@@ -54,7 +55,8 @@ CLONE_NEWNET = 0x40000000
 PROGRAMS = ('mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy')
 # The long version, as the manifests have it.
 TAG = re.search(r'image: .*:(.*)', (ROOT / 'deploy/kubernetes/etcd.yaml').read_text())[1]
-# Maps each section title of the page to the commands in its sh blocks, except for blocks marked "not run".
+# Maps each section title of the page to the commands in its sh blocks, except for blocks marked
+# "not run".
 SECTIONS = {
     text.split('\n')[0]: ''.join(
         re.findall(r'(?s)(?<!<!-- not run -->)\n```sh\n(.*?\n)```', text)
@@ -70,7 +72,10 @@ def documented(title):
 
 
 def sh(script, inside=(), check=True):
-    """Runs a shell script behind the command prefix `inside` and returns its output. Without `check`, a failure returns None."""
+    """Runs a shell script behind the command prefix `inside` and returns its output.
+
+    Without `check`, a failure returns None.
+    """
     done = subprocess.run(
         [*inside, 'bash', '-eo', 'pipefail', '-c', script],
         stdin=subprocess.DEVNULL,
@@ -99,7 +104,9 @@ def needs(*tools):
 
 class PackageTest(unittest.TestCase):
     def setUp(self):
-        """Creates a scratch copy of the relevant parts of the repository, and makes it the current directory."""
+        """Creates a scratch copy of the relevant parts of the repository, and makes it the current
+        directory.
+        """
         self.work = self.enterContext(tempfile.TemporaryDirectory(prefix='mainstay-package-'))
         self.mount('-t tmpfs -o mode=755 work', self.work)
         self.enterContext(contextlib.chdir(self.work))
@@ -134,7 +141,9 @@ class PackageTest(unittest.TestCase):
         return ['chroot', 'root']
 
     def booted_debian(self, *also_download):
-        """Downloads the packages that the test will install, then boots Debian 12 with systemd and no network."""
+        """Downloads the packages that the test will install, then boots Debian 12 with systemd and
+        no network.
+        """
         chroot = self.debian(ARGS.debian12)
         sh(
             f"""rm -f /etc/apt/apt.conf.d/docker-clean; echo 'Acquire::Languages "none";' >/etc/apt/apt.conf.d/languages
@@ -165,15 +174,16 @@ class PackageTest(unittest.TestCase):
         return json.loads(sh('cat build/bundle/config.json'))['process']
 
     def container(self, name, user, volumes):
-        """Creates a read-only root with only the image and `volumes`, without /proc or /dev. Returns a command prefix
-        to enter it.
+        """Creates a read-only root with only the image and `volumes`, without /proc or /dev.
+        Returns a command prefix to enter it.
         """
         self.overlay('build/bundle/rootfs', name)
         for target, source in volumes.items():
             sh(f'mkdir -p {source}; chown -R {user} {source}')
             self.mount(f'--bind {source}', name + target)
         sh(
-            f'printf "127.0.0.%s m%s\\n" 1 1 2 2 3 3 >>{name}/etc/hosts; mount -o remount,bind,ro {name}'
+            f'printf "127.0.0.%s m%s\\n" 1 1 2 2 3 3 >>{name}/etc/hosts; '
+            f'mount -o remount,bind,ro {name}'
         )
         return [shutil.which('chroot'), f'--userspec={user}', name]
 
@@ -206,7 +216,8 @@ class PackageTest(unittest.TestCase):
             private,
         )
         sh(
-            'tools/dev release good; grep 1.2.3 build/package/README.md; test ! -e build/package/SHA256SUMS.asc',
+            'tools/dev release good; grep 1.2.3 build/package/README.md; '
+            'test ! -e build/package/SHA256SUMS.asc',
             private,
         )
         sh('tools/dev release --sign signer good', private)
@@ -332,7 +343,8 @@ class PackageTest(unittest.TestCase):
         self.background('member', ['chroot', 'etcd', '/etcd'])
         eventually('chroot etcdctl /etcdctl put a b')
         sh(
-            'chroot etcdctl /etcdctl snapshot save saved; mv etcdctl/saved etcdutl; chroot etcdutl /etcdutl snapshot status saved'
+            'chroot etcdctl /etcdctl snapshot save saved; mv etcdctl/saved etcdutl; '
+            'chroot etcdutl /etcdutl snapshot status saved'
         )
 
     def archive(self, root):
@@ -344,7 +356,8 @@ class PackageTest(unittest.TestCase):
         self.background('proxy', [*inside, 'etcd', 'grpc-proxy', 'start'])
         eventually('etcdctl --endpoints=localhost:23790 put a b', inside)
         sh(
-            'mainstayctl snapshot save saved; mainstayutl snapshot restore saved --data-dir restored',
+            'mainstayctl snapshot save saved; '
+            'mainstayutl snapshot restore saved --data-dir restored',
             inside,
         )
 
@@ -368,7 +381,8 @@ class PackageTest(unittest.TestCase):
         ]
         self.enterContext(dns_server(records, port=53))
         sh(
-            'build/release/bin/mainstayutl cert server m1 m1 --out root; echo nameserver 127.0.0.1 >root/etc/resolv.conf'
+            'build/release/bin/mainstayutl cert server m1 m1 --out root; '
+            'echo nameserver 127.0.0.1 >root/etc/resolv.conf'
         )
         self.background(
             'tls',
@@ -403,7 +417,8 @@ class PackageTest(unittest.TestCase):
         self.overlay('/opt', '/opt')
         sh(documented('From a build'))
         sh(
-            'grep -x ExecStart=/opt/mainstay/bin/mainstay /opt/mainstay/lib/systemd/system/mainstay.service'
+            'grep -x ExecStart=/opt/mainstay/bin/mainstay '
+            '/opt/mainstay/lib/systemd/system/mainstay.service'
         )
 
     @needs('skopeo', 'umoci')
@@ -414,7 +429,10 @@ class PackageTest(unittest.TestCase):
         self.assertLessEqual(size, 135_000_000)
 
     def unpack_all(self, arch):
-        """Unpacks each artifact into a directory below `arch`. Returns the patterns of their names, by directory."""
+        """Unpacks each artifact into a directory below `arch`.
+
+        Returns the patterns of their names, by directory.
+        """
         cpu = {'amd64': 'x86_64', 'arm64': 'aarch64'}[arch]
         names = {
             'archive': f'etcd-v*-{arch}.tar.gz',
@@ -431,7 +449,9 @@ class PackageTest(unittest.TestCase):
         return names
 
     def check_artifacts(self, arch, emulator=''):
-        """Checks that the artifacts of one architecture have the same static programs, and correct bills of materials."""
+        """Checks that the artifacts of one architecture have the same static programs, and correct
+        bills of materials.
+        """
         sources = {}
         for directory, name in self.unpack_all(arch).items():
             (document,) = pathlib.Path(arch, directory).rglob('sbom.spdx.json')
@@ -453,7 +473,8 @@ class PackageTest(unittest.TestCase):
         )
         for program in PROGRAMS:
             sh(
-                f'cd {arch}; cmp archive/{program} rpm/usr/bin/{program}; cmp archive/{program} image/usr/local/bin/{program}'
+                f'cd {arch}; cmp archive/{program} rpm/usr/bin/{program}; '
+                f'cmp archive/{program} image/usr/local/bin/{program}'
             )
         self.assertEqual(sh(f'find {arch}/archive {arch}/image -type l'), '')
         self.assertIn(f'linux/{arch}', sh(f'{emulator} {arch}/archive/etcd --version'))
@@ -474,7 +495,8 @@ class PackageTest(unittest.TestCase):
         def places_of_main():
             return [
                 sh(
-                    f'gdb -nx -batch -ex "info line main" -ex echo amd64/{package}/usr/bin/{program} 2>&1'
+                    'gdb -nx -batch -ex "info line main" -ex echo '
+                    f'amd64/{package}/usr/bin/{program} 2>&1'
                 )
                 for package in ('deb', 'rpm')
                 for program in PROGRAMS
@@ -492,7 +514,8 @@ class PackageTest(unittest.TestCase):
         def scan(source):
             report = json.loads(
                 sh(
-                    f'trivy {source} --cache-dir cache --scanners license --list-all-pkgs --format json'
+                    f'trivy {source} --cache-dir cache --scanners license '
+                    '--list-all-pkgs --format json'
                 )
             )
             self.assertEqual(report['Metadata']['OS']['Family'], 'debian')
@@ -530,7 +553,8 @@ class PackageTest(unittest.TestCase):
         )
         eventually(f'{" ".join(inside)} etcdctl put a b')
         sh(
-            f'{" ".join(inside)} etcdctl snapshot save {process["cwd"]}/saved; curl -f localhost:2379/metrics'
+            f'{" ".join(inside)} etcdctl snapshot save {process["cwd"]}/saved; '
+            'curl -f localhost:2379/metrics'
         )
         self.assertIn(
             'q quit',
@@ -580,7 +604,8 @@ class PackageTest(unittest.TestCase):
         self.image()
         pod = yaml.safe_load(sh('cat deploy/kubernetes/etcd.yaml'))['spec']['containers'][0]
         sh(
-            'build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; echo secret,admin,1,system:masters >tokens'
+            'build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; '
+            'echo secret,admin,1,system:masters >tokens'
         )
         self.background(
             'member',
@@ -589,7 +614,8 @@ class PackageTest(unittest.TestCase):
         )
         for probe in ('startup', 'liveness', 'readiness'):
             eventually(
-                f'curl -f 127.0.0.1:{pod["ports"][0]["containerPort"]}{pod[probe + "Probe"]["httpGet"]["path"]}'
+                'curl -f '
+                f'127.0.0.1:{pod["ports"][0]["containerPort"]}{pod[probe + "Probe"]["httpGet"]["path"]}'
             )
         self.background(
             'api',

@@ -1,7 +1,8 @@
 """Usage: shipped.py BIN_DIR [CTEST_ARGUMENT...]
 
-Runs ctest's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked archive. The
-tests and their helper programs come from build/release, where the targets all and static_programs must be built.
+Runs ctest's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked
+archive. The tests and their helper programs come from build/release, where the targets all and
+static_programs must be built.
 """
 
 import json
@@ -33,19 +34,23 @@ def copy_programs(source):
 
 
 def definitions():
-    """Yields ctest's definition of each test that runs the programs, with SHIPPED as their directory."""
+    """Yields ctest's definition of each test that runs the programs, with SHIPPED as their
+    directory.
+    """
     for test in json.loads(run_or_exit('ctest', '--test-dir', BUILD, '--show-only=json-v1'))[
         'tests'
     ]:
         name, command = test['name'], test.get('command', [])
-        # The simulator and the tests of the build take the directory too, but not to run these programs.
+        # The simulator and the tests of the build take the directory too, but not to run these
+        # programs.
         if (
             str(BUILD / 'bin') not in command
             or name.startswith('sim_')
             or name in ('server_only', *NEED_LD_PRELOAD)
         ):
             continue
-        # The hardening test needs symbol tables, so it reads the static binaries from before they were stripped.
+        # The hardening test needs symbol tables, so it reads the static binaries from before they
+        # were stripped.
         directory = BUILD / 'static/bin' if name == 'hardening' else SHIPPED
         words = ' '.join(
             f'[[{directory if word == str(BUILD / "bin") else word}]]' for word in command
@@ -67,6 +72,7 @@ if __name__ == '__main__':
         ['ctest', '--test-dir', SHIPPED, '--output-on-failure', '--no-tests=error', *sys.argv[2:]]
     ).returncode
     print(
-        f'The static binaries {"failed" if status else "passed"}. Not run, because they need LD_PRELOAD: {", ".join(NEED_LD_PRELOAD)}.'
+        f'The static binaries {"failed" if status else "passed"}. '
+        f'Not run, because they need LD_PRELOAD: {", ".join(NEED_LD_PRELOAD)}.'
     )
     sys.exit(status)

@@ -1,6 +1,7 @@
 """Formats the results of the partial failure scenarios.
 
-A result is the JSON object that the Go program prints (see main.go), with the fields "scenario", "server" and "seconds" added.
+A result is the JSON object that the Go program prints (see main.go), with the fields "scenario",
+"server" and "seconds" added.
 
 These columns need an explanation. Their times are in seconds.
   hung    The number of requests that took 5 seconds or more.
@@ -43,7 +44,9 @@ def scenario_list(scenarios, goals):
 
 
 def progress(result):
-    """Returns the lines that announce one result: its outcome, and either the fault's effects or what went wrong."""
+    """Returns the lines that announce one result: its outcome, and either the fault's effects or
+    what went wrong.
+    """
     line = f'{result["scenario"]:<33}{result["server"]:<9}{result["seconds"]:4} s  '
     if result['outcome'] == 'safe':
         counts = {'acknowledged_writes': result['acknowledged_writes'], **result['effects']}
@@ -65,7 +68,9 @@ def _servers(results):
 
 
 def count_goals(results, goals):
-    """Returns, by server and goal, how many scenarios "met" the goal and how many "ran". An unsafe scenario meets no goal."""
+    """Returns, by server and goal, how many scenarios "met" the goal and how many "ran". An unsafe
+    scenario meets no goal.
+    """
     counts = {server: {} for server in _servers(results)}
     for goal in goals:
         for result in results:
@@ -139,7 +144,9 @@ def _cluster_row(result):
 
 
 def worse_than_etcd(results):
-    """Returns the scenarios in which more requests of the client with every endpoint failed on Mainstay than on etcd."""
+    """Returns the scenarios in which more requests of the client with every endpoint failed on
+    Mainstay than on etcd.
+    """
     failed = {
         (result['scenario'], result['server']): _failed(result['clients'][-1])
         for result in results
@@ -153,7 +160,10 @@ def worse_than_etcd(results):
 
 
 def judge_beside_etcd(result, etcd):
-    """Adds the goal NO_WORSE to a result, if both runs were safe. The margin covers the chance in elections and lost packets."""
+    """Adds the goal NO_WORSE to a result, if both runs were safe.
+
+    The margin covers the chance in elections and lost packets.
+    """
     if 'clients' in result and 'clients' in etcd:
         result.setdefault('goals', {})[NO_WORSE] = (
             _failed(result['clients'][-1]) <= 1.5 * _failed(etcd['clients'][-1]) + 10
@@ -161,7 +171,10 @@ def judge_beside_etcd(result, etcd):
 
 
 def missed_goals(result):
-    """Returns the names of the goals that a result of Mainstay misses. Nothing is demanded of etcd."""
+    """Returns the names of the goals that a result of Mainstay misses.
+
+    Nothing is demanded of etcd.
+    """
     return [
         name
         for name, met in result.get('goals', {}).items()
@@ -170,7 +183,9 @@ def missed_goals(result):
 
 
 def misses(results):
-    """Returns a line for each goal that Mainstay missed, and for each fault that etcd contained better."""
+    """Returns a line for each goal that Mainstay missed, and for each fault that etcd contained
+    better.
+    """
     lines = [
         f'{result["scenario"]}: the goal {name}'
         for result in results

@@ -27,7 +27,8 @@ class ReportTest(unittest.TestCase):
         ]
         self.assertEqual(
             report.last_line(results, GOALS),
-            'mainstay: 2 of 3 safe, 1 unsafe, hidden 1 of 2; etcd: 1 of 1 safe, 1 not applicable, hidden 0 of 1',
+            'mainstay: 2 of 3 safe, 1 unsafe, hidden 1 of 2; '
+            'etcd: 1 of 1 safe, 1 not applicable, hidden 0 of 1',
         )
 
     def test_only_scenarios_that_ran_on_both_servers_are_compared(self):

@@ -1,7 +1,7 @@
 """Injects partial network and disk failures into Mainstay or etcd. See docs/internals/testing.md.
 
-The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without --quick,
-it also fails if Mainstay misses a goal for what the clients notice.
+The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without
+--quick, it also fails if Mainstay misses a goal for what the clients notice.
 """
 
 import argparse
@@ -21,13 +21,16 @@ from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
 from tests.harness.steps import Step, exit_on_sigterm, run_step
 from tests.partial_failures import report
 
-# The short form has one fault of each mechanism. None of them depends on chance or on the speed of the machine.
+# The short form has one fault of each mechanism. None of them depends on chance or on the speed of
+# the machine.
 QUICK_SCENARIOS = ['cut-link', 'hang-sync-leader', 'isolate-leader', 'kill-leader']
 QUICK_FAULT_S = 8
-# The program of a scenario carries the packets. If it does not run for this long, it has added a fault of its own.
+# The program of a scenario carries the packets. If it does not run for this long, it has added a
+# fault of its own.
 DISTURBING_STALL_S = 0.3
 LIMIT_S = 900  # A scenario is killed if it takes this much longer than --fault-seconds.
-# When unshare is killed, so is the scenario's program, and the kernel then removes everything in these namespaces.
+# When unshare is killed, so is the scenario's program, and the kernel then removes everything in
+# these namespaces.
 ISOLATE = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child']
 
 
@@ -95,7 +98,10 @@ def parse_arguments():
 
 
 def check_machine():
-    """Exits through cannot_run unless this process can create namespaces. The scenarios report what else they lack."""
+    """Exits through cannot_run unless this process can create namespaces.
+
+    The scenarios report what else they lack.
+    """
     if os.geteuid() != 0:
         cannot_run(
             'the scenarios create network namespaces, which needs root; run the command with sudo'
@@ -129,7 +135,10 @@ def select(catalog, names):
 
 
 def prepare_servers(args, compares):
-    """Builds the servers that were asked for, and etcd if `compares`. Returns, by server, the arguments that name its binaries."""
+    """Builds the servers that were asked for, and etcd if `compares`.
+
+    Returns, by server, the arguments that name its binaries.
+    """
     binaries = {}
     if 'mainstay' in args.servers:
         directory = args.bin or prepare(
@@ -145,7 +154,10 @@ def prepare_servers(args, compares):
 
 
 def run_scenario(command, directory, limit_s, interrupted):
-    """Runs one scenario in namespaces of its own and returns its result. Ends early once `interrupted` is set."""
+    """Runs one scenario in namespaces of its own and returns its result.
+
+    Ends early once `interrupted` is set.
+    """
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     log_path = directory / 'scenario.log'
@@ -160,7 +172,9 @@ def run_scenario(command, directory, limit_s, interrupted):
 
 
 def was_disturbed(result):
-    """Returns whether Mainstay missed a goal in a run that the machine was too busy to carry out properly."""
+    """Returns whether Mainstay missed a goal in a run that the machine was too busy to carry out
+    properly.
+    """
     return bool(report.missed_goals(result)) and result['stall'] >= DISTURBING_STALL_S
 
 
@@ -197,10 +211,12 @@ def run_all(program, scenarios, compared, binaries, args, on_result):
 
     def run_job(scenario, servers):
         results = [run(scenario, server) for server in servers if not interrupted.is_set()]
-        # etcd sometimes applies a forwarded write twice when a link heals. Such a run has no figures to compare with.
+        # etcd sometimes applies a forwarded write twice when a link heals. Such a run has no
+        # figures to compare with.
         if 'etcd' not in args.servers and len(results) > 1 and results[0]['outcome'] == 'unsafe':
             print(
-                f'{scenario["name"]} was unsafe on etcd, and will run there again: {results[0]["violations"][0]}'
+                f'{scenario["name"]} was unsafe on etcd, and will run there again: '
+                f'{results[0]["violations"][0]}'
             )
             results[0] = run(scenario, 'etcd')
         if scenario['name'] in compared:
@@ -224,7 +240,8 @@ def run_all(program, scenarios, compared, binaries, args, on_result):
                 result = future.result()[-1]
                 if args.enforce_goals and not alone and was_disturbed(result):
                     print(
-                        f'{result["scenario"]} missed a goal while the test stalled for {result["stall"]:.1f} s; it will run again alone'
+                        f'{result["scenario"]} missed a goal while the test stalled for '
+                        f'{result["stall"]:.1f} s; it will run again alone'
                     )
                     repeats.append(futures[future])
                 else:
@@ -237,7 +254,10 @@ def run_all(program, scenarios, compared, binaries, args, on_result):
 
 
 def exit_unless_passed(results, misses=()):
-    """Exits with 1 if a scenario failed or there are `misses`. Otherwise exits through cannot_run if the machine lacks something."""
+    """Exits with 1 if a scenario failed or there are `misses`.
+
+    Otherwise exits through cannot_run if the machine lacks something.
+    """
     if misses or any(result['outcome'] in ('unsafe', 'error') for result in results):
         sys.exit(1)
     if lacking := sorted(
@@ -268,7 +288,8 @@ def main():
     binaries = prepare_servers(args, bool(compared))
     args.out.mkdir(parents=True, exist_ok=True)
     print(
-        f'== running {len(scenarios)} scenarios on {" and ".join(args.servers)}; the logs and results.json are in {args.out}'
+        f'== running {len(scenarios)} scenarios on {" and ".join(args.servers)}; '
+        f'the logs and results.json are in {args.out}'
     )
     results = []
 

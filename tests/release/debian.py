@@ -1,4 +1,6 @@
-"""Makes bare Debian root directories, and runs the commands of the README in them as a new user would."""
+"""Makes bare Debian root directories, and runs the commands of the README in them as a new user
+would.
+"""
 
 import os
 import re
@@ -15,7 +17,10 @@ CLONE = '/root/mainstay'  # The checkout inside a root directory.
 
 
 def bare_root(version):
-    """Returns a minimal root directory of this Debian version. It is made once, so callers must not change it."""
+    """Returns a minimal root directory of this Debian version.
+
+    It is made once, so callers must not change it.
+    """
     root = ROOTS / CODENAMES[version]
     if not root.exists():
         partial = root.with_suffix('.partial')
@@ -60,7 +65,10 @@ def _mirror():
 
 
 def _files_with_hooks(directory, names):
-    """Returns the configuration files of apt that run programs. A bare root directory lacks those programs."""
+    """Returns the configuration files of apt that run programs.
+
+    A bare root directory lacks those programs.
+    """
 
     def has_hook(name):
         with open(os.path.join(directory, name)) as file:
@@ -70,7 +78,9 @@ def _files_with_hooks(directory, names):
 
 
 def _run_inside(root, script, network=True):
-    """Runs a shell script in the checkout inside `root`, and exits if it fails. No process or mount outlives the script.
+    """Runs a shell script in the checkout inside `root`, and exits if it fails.
+
+    No process or mount outlives the script.
 
     If CCACHE_DIR is set, the script shares that compiler cache.
     """
@@ -91,7 +101,8 @@ def _run_inside(root, script, network=True):
         # Process 1 must remain a shell, which reaps the servers that outlive their parents.
         'bash',
         '-ec',
-        f'{mounts}; {"" if network else "ip link set lo up;"} chroot . env -i -C {CLONE} "$@"; exit',
+        f'{mounts}; {"" if network else "ip link set lo up;"} chroot . env -i -C {CLONE} "$@"; '
+        'exit',
         '-',
         *env,
         'bash',
@@ -103,7 +114,9 @@ def _run_inside(root, script, network=True):
 
 
 def _console_check(markdown):
-    """Returns a script that runs the commands of the `console` blocks and compares their output with the blocks."""
+    """Returns a script that runs the commands of the `console` blocks and compares their output
+    with the blocks.
+    """
     blocks = ''.join(re.findall(r'(?ms)^```console\n(.*?)^```', markdown))
     examples = re.findall(r'(?m)^\$ (.*)\n((?:[^$].*\n)*)', blocks)
     assert examples, 'the README shows no commands with their output'
@@ -118,7 +131,9 @@ def _console_check(markdown):
 
 
 def follow_readme(version):
-    """Runs the README's two commands and its first examples in a clone of the current commit in a bare Debian."""
+    """Runs the README's two commands and its first examples in a clone of the current commit in a
+    bare Debian.
+    """
     readme = (ROOT / 'README.md').read_text()
     quickstart, test = (
         line.split('#')[0].strip() for line in docs.shell_commands(readme).splitlines()[:2]
@@ -128,8 +143,8 @@ def follow_readme(version):
     run_or_exit('cp', '-a', bare, root)
     run_or_exit('cp', '-L', '/etc/hosts', '/etc/resolv.conf', root / 'etc')
     run_or_exit('git', 'clone', '--no-hardlinks', ROOT, f'{root}{CLONE}')
-    # The installation needs the network. The member then gets a network of its own, because it uses port 2379, where
-    # this machine may have a server with real data.
+    # The installation needs the network. The member then gets a network of its own, because it uses
+    # port 2379, where this machine may have a server with real data.
     _run_inside(root, f'{quickstart} --version')
     _run_inside(
         root,

@@ -1,6 +1,7 @@
 """Runs the checks that a commit must pass before it is released. See docs/internals/release.md.
 
-The steps run one after another, and a failure does not end the run. The logs are in build/gate. The gate needs root.
+The steps run one after another, and a failure does not end the run. The logs are in build/gate. The
+gate needs root.
 """
 
 import argparse
@@ -11,8 +12,9 @@ from tests.harness import ROOT
 from tests.harness.prepare import run_or_exit
 from tests.harness.steps import Step, exit_on_sigterm, run_steps
 
-# These checks have found faults, or test what only a release ships. Together they must stay below 100 minutes on two
-# cores with a warm compiler cache. The step kubeadm uses the artifacts of the step packages.
+# These checks have found faults, or test what only a release ships. Together they must stay below
+# 100 minutes on two cores with a warm compiler cache. The step kubeadm uses the artifacts of the
+# step packages.
 COMMANDS = {
     'packages': 'tools/dev suite packages_quick',
     'kubeadm': 'tools/dev kubeadm --package build/package quorum-loss',
@@ -27,7 +29,10 @@ STEP_LIMIT_S = 2 * 3600  # This is enough for a build without a compiler cache.
 
 
 def clean_commit(root):
-    """Returns the commit that is checked out in the directory `root`. Exits if the checkout differs from it."""
+    """Returns the commit that is checked out in the directory `root`.
+
+    Exits if the checkout differs from it.
+    """
     if changes := run_or_exit('git', 'status', '--porcelain', cwd=root):
         sys.exit(
             f'{changes}The gate judges a commit. Commit or remove these changes, and run it again.'
@@ -36,7 +41,10 @@ def clean_commit(root):
 
 
 def run_gate(root, commands):
-    """Runs the dict of shell commands in the checkout `root`. Exits with an error unless all pass on one commit."""
+    """Runs the dict of shell commands in the checkout `root`.
+
+    Exits with an error unless all pass on one commit.
+    """
     commit, began = clean_commit(root), time.monotonic()
     # All steps build as CI does, so that they share their build directories.
     env = {'CI': 'true', 'MAINSTAY_WERROR': 'ON'}
@@ -47,7 +55,8 @@ def run_gate(root, commands):
         sys.exit('Another commit was checked out while the gate ran. Run it again.')
     if failed:
         sys.exit(
-            f'Commit {commit} FAILED {failed} of {len(steps)} steps. The first line of each log shows the command.'
+            f'Commit {commit} FAILED {failed} of {len(steps)} steps. '
+            'The first line of each log shows the command.'
         )
     print(f'Commit {commit} passed the gate in {(time.monotonic() - began) / 60:.0f} minutes.')
 

@@ -1,4 +1,6 @@
-"""Installs what one test suite needs, and runs it. These suites combine tests that have no command of their own.
+"""Installs what one test suite needs, and runs it.
+
+These suites combine tests that have no command of their own.
 
 The exit status is 77 if this machine cannot run the suite. See docs/internals/testing.md.
 """
@@ -18,7 +20,10 @@ from tests.release import debian
 
 
 def run(*command, **env):
-    """Runs a command with these additional variables and shows its output. Exits with its status if it fails."""
+    """Runs a command with these additional variables and shows its output.
+
+    Exits with its status if it fails.
+    """
     print('$', *command)
     if status := subprocess.run(
         list(map(str, command)), cwd=ROOT, env=os.environ | {k: str(v) for k, v in env.items()}
@@ -37,7 +42,10 @@ def require_root(purpose):
 
 
 def build_programs(group='go'):
-    """Installs a group of Debian packages and builds Mainstay's programs. Returns the directory of the programs."""
+    """Installs a group of Debian packages and builds Mainstay's programs.
+
+    Returns the directory of the programs.
+    """
     run('tools/dev', 'install_dependencies', group)
     return prepare('building Mainstay', lambda: build_preset('release', 'programs'))
 
@@ -68,7 +76,8 @@ def other_etcd():
         binaries,
     )
     print(
-        'The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. A join to etcd 3.4 or 3.8 is refused.'
+        'The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. '
+        'A join to etcd 3.4 or 3.8 is refused.'
     )
 
 
@@ -115,7 +124,8 @@ def apiserver():
             'tests/apiserver/undelete.py', '--bin', binaries, '--apiserver-dir', kube, *flags
         )
     run_python('tests/apiserver/revert.py', '--bin', binaries, '--apiserver-dir', kube)
-    # The limit for an outage is generous, because the speed of the machine must not decide the result.
+    # The limit for an outage is generous, because the speed of the machine must not decide the
+    # result.
     run_python(
         'tests/apiserver/faults.py',
         '--server',
@@ -128,7 +138,8 @@ def apiserver():
         60,
     )
     print(
-        'A real API server works with the store, also under faults and after an undelete or a revert.'
+        'A real API server works with the store, also under faults and after an '
+        'undelete or a revert.'
     )
 
 
@@ -156,7 +167,10 @@ def seaweedfs():
 
 
 def unpack_promtool():
-    """Returns a directory with Debian's promtool. Installing it on Debian 12 would also start a Prometheus server."""
+    """Returns a directory with Debian's promtool.
+
+    Installing it on Debian 12 would also start a Prometheus server.
+    """
     directory = ROOT / 'build/suites/promtool'
     if not (directory / 'usr/bin/promtool').exists():
         package = (
@@ -215,7 +229,10 @@ def workflow():
 
 
 def unpack_archive(preset):
-    """Builds the archive with a CMake preset and unpacks it. Returns the directory of its programs."""
+    """Builds the archive with a CMake preset and unpacks it.
+
+    Returns the directory of its programs.
+    """
     run('tools/package', '--only', 'archive', preset)
     (archive,) = (ROOT / 'build/package').glob('*.tar.gz')
     directory = ROOT / 'build/suites' / f'archive-{preset}'
@@ -238,7 +255,8 @@ def other_host(preset):
     libraries = (conda.install('glibc-2.28', ['sysroot_linux-64=2.28'], [libc]) / libc).parent
     run_python('tests/integration/backup/other_host_test.py', unpack_archive(preset), libraries)
     print(
-        'The copied binaries form a cluster with mutual TLS by host name, back up to S3 and restore.'
+        'The copied binaries form a cluster with mutual TLS by host name, '
+        'back up to S3 and restore.'
     )
 
 
@@ -260,7 +278,8 @@ def conda_forge():
     run('micromamba', 'create', '--yes', '--prefix', prefix, '--file', 'tools/environment.yml')
 
     def run_inside(*command):
-        # A new compiler may add warnings at any time. The prefix path is for the client library's example.
+        # A new compiler may add warnings at any time. The prefix path is for the client library's
+        # example.
         run(
             'micromamba',
             'run',

@@ -1,4 +1,7 @@
-"""Runs a cluster under load and faults, and checks that its use of resources levels off. See docs/internals/testing.md."""
+"""Runs a cluster under load and faults, and checks that its use of resources levels off.
+
+See docs/internals/testing.md.
+"""
 
 import argparse
 import pathlib

@@ -1,4 +1,7 @@
-"""The faults of a run. Each function injects one and returns the member that it hit. The first member is never restarted."""
+"""The faults of a run.
+
+Each function injects one and returns the member that it hit. The first member is never restarted.
+"""
 
 import shutil
 import time
@@ -72,7 +75,10 @@ FAULTS = [kill, stop, lose_data, freeze, move_leader, defragment]
 
 
 def inject(server, random, pause, records, ended):
-    """Injects one fault at a time, about `pause` seconds apart, until the event `ended` is set. Each round has every kind."""
+    """Injects one fault at a time, about `pause` seconds apart, until the event `ended` is set.
+
+    Each round has every kind.
+    """
     while True:
         for fault in random.sample(FAULTS, len(FAULTS)):
             if ended.wait(pause * random.uniform(0.5, 1.5)):

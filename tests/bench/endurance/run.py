@@ -1,4 +1,6 @@
-"""Drives the cluster, the load, the visitors and the faults, and records a sample every few seconds."""
+"""Drives the cluster, the load, the visitors and the faults, and records a sample every few
+seconds.
+"""
 
 import concurrent.futures
 import json
@@ -38,7 +40,10 @@ METRICS = {
 
 
 class Control:
-    """Measures how long the machine takes to wake a thread and sync a block. The cluster's age has no part in that."""
+    """Measures how long the machine takes to wake a thread and sync a block.
+
+    The cluster's age has no part in that.
+    """
 
     def __init__(self, path):
         self.path, self._delays = path, []
@@ -53,7 +58,9 @@ class Control:
                 due = time.monotonic() + pause
 
     def take(self):
-        """Returns the median and the maximum since the previous call, or None if nothing was measured."""
+        """Returns the median and the maximum since the previous call, or None if nothing was
+        measured.
+        """
         delays, self._delays = self._delays, []
         return {'p50_us': statistics.median(delays), 'max_us': max(delays)} if delays else None
 
@@ -79,7 +86,9 @@ def sample_member(member, names=METRICS):
 
 
 def final_states(server):
-    """Returns each member's revision, compacted revision and hash, at a moment when no lease expires."""
+    """Returns each member's revision, compacted revision and hash, at a moment when no lease
+    expires.
+    """
 
     def at_one_revision():
         states = [state(member) for member in server.members]
@@ -153,7 +162,10 @@ def _drive(server, target, options, records):
 
 
 def endure(bench, options, records):
-    """Makes one run, and leaves the logs beside the records. Raises if a member exits or does not recover from a fault."""
+    """Makes one run, and leaves the logs beside the records.
+
+    Raises if a member exits or does not recover from a fault.
+    """
     with Server(bench, harness.binary('mainstay'), members=3, tls=True) as server:
         target = server.dir / 'backups'
         target.mkdir()

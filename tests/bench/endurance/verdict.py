@@ -27,7 +27,10 @@ def floors(values):
 
 
 def grows(values, share, least=0):
-    """Returns whether the floor keeps rising, or jumps. The tolerance is `share` of the first floor, but at least `least`."""
+    """Returns whether the floor keeps rising, or jumps.
+
+    The tolerance is `share` of the first floor, but at least `least`.
+    """
     levels = floors(values)
     tolerance = max(share * levels[0], least)
     usual_step = statistics.median(after - before for before, after in itertools.pairwise(levels))
@@ -37,7 +40,10 @@ def grows(values, share, least=0):
 
 @dataclasses.dataclass
 class Figure:
-    """One quantity that must level off. `read` takes a sample and a member's name, and returns None if there is no value."""
+    """One quantity that must level off.
+
+    `read` takes a sample and a member's name, and returns None if there is no value.
+    """
 
     title: str
     read: typing.Callable
@@ -47,7 +53,10 @@ class Figure:
     control: str = ''  # For a latency, the field of the control with which it is compared.
 
     def points(self, samples, member=STEADY):
-        """Returns pairs of a sample and its value. Leaves out the last sample, which is taken after the load has ended."""
+        """Returns pairs of a sample and its value.
+
+        Leaves out the last sample, which is taken after the load has ended.
+        """
         return [
             (sample, value)
             for sample in samples[:-1]
@@ -58,7 +67,10 @@ class Figure:
         return [value for _, value in self.points(samples)]
 
     def grows(self, samples):
-        """Returns whether the figure grows. A latency must grow both by itself and as a multiple of the control."""
+        """Returns whether the figure grows.
+
+        A latency must grow both by itself and as a multiple of the control.
+        """
         series = [self.values(samples)]
         if self.control:
             series.append(
@@ -161,7 +173,9 @@ def outcome(run, figure):
 
 
 def report(run):
-    """Returns a Markdown table of the floors, the totals of the run, and a last line with the verdict."""
+    """Returns a Markdown table of the floors, the totals of the run, and a last line with the
+    verdict.
+    """
     rows = [
         ['Figure', *(f'Floor {i + 1}' for i in range(WINDOWS)), 'Peak', 'Verdict'],
         ['---'] * (WINDOWS + 3),

@@ -10,8 +10,9 @@ from tests.harness import encode
 
 LEDGER = '/ledger/'
 PATIENCE_S = 3
-# The value cache holds the pods only while they are listed. With random lists alone, a pause of two minutes lowers the
-# memory of the judged member by a seventh, which can hide a leak or look like one.
+# The value cache holds the pods only while they are listed. With random lists alone, a pause of two
+# minutes lowers the memory of the judged member by a seventh, which can hide a leak or look like
+# one.
 VISITS_PER_REGULAR_LIST = 20
 
 
@@ -43,7 +44,10 @@ class Visitors:
         return key in self.acknowledged
 
     def lease(self, member):
-        """Attaches a key to a new lease and renews the lease. Revokes every second lease, and lets the others expire."""
+        """Attaches a key to a new lease and renews the lease.
+
+        Revokes every second lease, and lets the others expire.
+        """
         status, body = member.post('lease/grant', {'TTL': 5}, PATIENCE_S)
         if status != 200:
             return False

@@ -1,4 +1,7 @@
-"""Replays a very large Kubernetes cluster through faults and maintenance. See docs/internals/scale-run.md."""
+"""Replays a very large Kubernetes cluster through faults and maintenance.
+
+See docs/internals/scale-run.md.
+"""
 
 import argparse
 import dataclasses
@@ -87,7 +90,8 @@ def measure(options, binary, plan, records):
     records.path.parent.mkdir(parents=True, exist_ok=True)
     if (free := shutil.disk_usage(options.out).free) < plan.disk_bytes():
         sys.exit(
-            f'the run may need {plan.disk_bytes() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; change --out, or lower --values'
+            f'the run may need {plan.disk_bytes() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; '
+            'change --out, or lower --values'
         )
     say(f'{plan}\nThe logs and the results go to {records.path.parent}.')
     with Bench(options.out, options.bin) as bench:

@@ -12,7 +12,9 @@ TTL_SHARE = 0.92  # An Event's TTL as a share of the run. The leader is killed e
 
 @dataclasses.dataclass
 class Plan:
-    """A profile with the factors for the number of objects, the size of values, the rate of requests and the clock."""
+    """A profile with the factors for the number of objects, the size of values, the rate of
+    requests and the clock.
+    """
 
     nodes: int
     size: float
@@ -32,14 +34,16 @@ class Plan:
         self.writes_per_second = self.rate * (
             self.churn * WRITES_PER_POD + self.size * self.nodes * WRITES_PER_NODE_SECOND
         )
-        # Without any factor, the applier makes this many changes a second, and compaction removes as many versions.
+        # Without any factor, the applier makes this many changes a second, and compaction removes
+        # as many versions.
         self.real_changes_per_second = (
             churn * (WRITES_PER_POD + EVENTS_PER_POD) + self.nodes * WRITES_PER_NODE_SECOND
         )
 
     def factors(self):
         return (
-            f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, clock × {self.clock:g}, '
+            f'objects × {self.size:g}, values × {self.values:g}, rate × {self.rate:g}, '
+            f'clock × {self.clock:g}, '
             f'turnover × {self.turnover:g}'
         )
 
@@ -47,7 +51,9 @@ class Plan:
         return f'Profile of {self.nodes:,} nodes with {self.factors()}'
 
     def disk_bytes(self):
-        """Returns the space for three members with their history, garbage and WAL, if nothing compresses."""
+        """Returns the space for three members with their history, garbage and WAL, if nothing
+        compresses.
+        """
         history = 2 * COMPACTION_S / self.clock * self.writes_per_second * 6000
         return 3 * (
             1e9
@@ -56,7 +62,8 @@ class Plan:
         )
 
     def kubeload_flags(self):
-        # Fewer writes and a shorter TTL must sustain the same number of Events, so one write creates several.
+        # Fewer writes and a shorter TTL must sustain the same number of Events, so one write
+        # creates several.
         return {
             'nodes': round(self.size * self.nodes),
             'pods': self.pods,

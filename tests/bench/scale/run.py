@@ -1,4 +1,7 @@
-"""Fills a cluster, takes it through the incidents under load, and records what happens. All clients use the first member."""
+"""Fills a cluster, takes it through the incidents under load, and records what happens.
+
+All clients use the first member.
+"""
 
 import collections
 import concurrent.futures
@@ -34,7 +37,10 @@ OUTAGE_S, CATCH_UP_S = 180, 1800
 
 
 def renew(member, records):
-    """Updates a leader-election Lease until the process is killed. It is a process, so that the sampling cannot delay it."""
+    """Updates a leader-election Lease until the process is killed.
+
+    It is a process, so that the sampling cannot delay it.
+    """
     key, revision = harness.encode('/registry/election/kube-controller-manager'), 0
     connection = http.client.HTTPSConnection(
         '127.0.0.1', member.port, context=member.tls, timeout=RENEWAL_TIMEOUT_S
@@ -230,7 +236,8 @@ def _drive(server, plan, records):
                 )
                 if number % 6 == 0:
                     say(
-                        f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: {members[0].get("keys", 0):,.0f} keys, '
+                        f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: '
+                        f'{members[0].get("keys", 0):,.0f} keys, '
                         f'write p99 {report["write_p99_us"] / 1000:,.0f} ms'
                     )
                 if job.done():
@@ -246,7 +253,10 @@ def _drive(server, plan, records):
 
 
 def replay(bench, binary, plan, records):
-    """Makes one run, and leaves the logs beside the records. Raises if a member exits or does not catch up."""
+    """Makes one run, and leaves the logs beside the records.
+
+    Raises if a member exits or does not catch up.
+    """
     with Server(bench, binary, members=3, tls=True) as server:
         server.cluster.flags = [f'--quota-backend-bytes={round(plan.disk_bytes())}']
         try:

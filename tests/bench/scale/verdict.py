@@ -16,7 +16,9 @@ def span(record):
 
 
 def _samples(run):
-    """Leaves out the last sample, which follows the load, and those for which the first member did not respond."""
+    """Leaves out the last sample, which follows the load, and those for which the first member did
+    not respond.
+    """
     return [sample for sample in run['sample'][:-1] if 'keys' in sample['members'][0]]
 
 
@@ -62,7 +64,10 @@ def series(run):
 
 
 def renewals_by_phase(run):
-    """Returns the renewals that overlap each phase. Those that overlap the election count only there."""
+    """Returns the renewals that overlap each phase.
+
+    Those that overlap the election count only there.
+    """
     phases = {incident['name']: [span(incident)] for incident in run['incident']} | {
         'compaction': compactions(run)
     }
@@ -97,7 +102,10 @@ def _rate(run):
 
 
 def failures(run):
-    """Returns the reasons why the run has failed. A short run is not judged by its latency or its growth."""
+    """Returns the reasons why the run has failed.
+
+    A short run is not judged by its latency or its growth.
+    """
     if not run['end']:
         return ['the run has not finished']
     plan, phases = Plan(**run['start'][0]['plan']), renewals_by_phase(run)
@@ -141,7 +149,9 @@ def _costs(run):
 
 
 def report(run):
-    """Returns the scale factors, a Markdown table of the phases, the use of resources, and a last line with the verdict."""
+    """Returns the scale factors, a Markdown table of the phases, the use of resources, and a last
+    line with the verdict.
+    """
     figures = {title: [value for _, value in points] for title, points in series(run).items()}
     took = {incident['name']: f'{incident["seconds"]:.1f}' for incident in run['incident']}
     first, last = run['sample'][0], run['sample'][-2]
@@ -158,13 +168,15 @@ def report(run):
             '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |',
             '|---' * 6 + '|',
             *(
-                f'| {name} | {took.get(name, "")} | {len(some):,} | {sum(bool(each["error"]) for each in some)} | {1000 * _p99(some):,.0f} | '
+                f'| {name} | {took.get(name, "")} | {len(some):,} | '
+                f'{sum(bool(each["error"]) for each in some)} | {1000 * _p99(some):,.0f} | '
                 f'{1000 * max(each["seconds"] for each in some):,.0f} |'
                 for name, some in renewals_by_phase(run).items()
             ),
             '',
             *(
-                f'{title}: {min(values):.3g} to {max(values):.3g}, median {statistics.median(values):.3g}'
+                f'{title}: {min(values):.3g} to {max(values):.3g}, '
+                f'median {statistics.median(values):.3g}'
                 for title, values in figures.items()
             ),
             'Busy threads: '

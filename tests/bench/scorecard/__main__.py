@@ -1,6 +1,8 @@
-"""Measures Mainstay beside etcd in about 25 minutes, and writes the figures of docs/benchmarks.md and of the README.
+"""Measures Mainstay beside etcd in about 25 minutes, and writes the figures of docs/benchmarks.md
+and of the README.
 
-Each measured part replaces that part in the results file. The exit status is 1 if a selected part has a failure.
+Each measured part replaces that part in the results file. The exit status is 1 if a selected part
+has a failure.
 """
 
 import argparse
@@ -77,7 +79,10 @@ def version_of(binary):
 
 
 def measure_part(trials, bench, servers, options):
-    """Runs each trial on all servers in turn, and returns the part's results. The order is reversed after each run."""
+    """Runs each trial on all servers in turn, and returns the part's results.
+
+    The order is reversed after each run.
+    """
     memory = os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE')
     part = {
         'date': time.strftime('%F'),

@@ -16,7 +16,10 @@ QUIET_PREFIX = '/registry/example.com/quiet/'  # Mainstay gives these keys no pr
 
 
 class Candidate:
-    """One server binary during all runs of one trial. `cleanups` is an ExitStack that is closed after the last run."""
+    """One server binary during all runs of one trial.
+
+    `cleanups` is an ExitStack that is closed after the last run.
+    """
 
     def __init__(self, name, binary, bench, options, cleanups):
         self.name, self.binary, self.bench, self.options = name, binary, bench, options
@@ -40,9 +43,11 @@ class Candidate:
 
     @contextlib.contextmanager
     def pod_store(self, pods, updates, **flags):
-        """Yields one member that has just started on a store of `pods` pods with `updates` updates of random pods.
+        """Yields one member that has just started on a store of `pods` pods with `updates` updates
+        of random pods.
 
-        The first run fills the store and kills the member. Each run then gets a copy. `flags` go to kubeload.
+        The first run fills the store and kills the member. Each run then gets a copy. `flags` go to
+        kubeload.
         """
         if not self._filled:
             server = self._cleanups.enter_context(Server(self.bench, self.binary, tls=True))
@@ -76,7 +81,10 @@ class Candidate:
 
 
 def run_kubeload(server, when_ready=lambda: None, **flags):
-    """Runs kubeload, and returns its report with the members' CPU time and memory. Calls `when_ready` after the preload."""
+    """Runs kubeload, and returns its report with the members' CPU time and memory.
+
+    Calls `when_ready` after the preload.
+    """
     generator = server.start_kubeload(**flags)
 
     def read_line():
@@ -99,7 +107,9 @@ def run_kubeload(server, when_ready=lambda: None, **flags):
 
 @contextlib.contextmanager
 def usage(server):
-    """Yields a dict that gets the `seconds`, `cpu_seconds` and peak `anonymous_mb` of the `with` block."""
+    """Yields a dict that gets the `seconds`, `cpu_seconds` and peak `anonymous_mb` of the `with`
+    block.
+    """
     used, samples, over = {}, [server.anonymous_bytes()], threading.Event()
 
     def sample():
@@ -132,7 +142,10 @@ def revision_of(member):
 
 @contextlib.contextmanager
 def quiet_client(server, rate=100, member=None, **flags):
-    """Sends `rate` small puts a second during the `with` block. Yields a dict that then gets the report of `load`."""
+    """Sends `rate` small puts a second during the `with` block.
+
+    Yields a dict that then gets the report of `load`.
+    """
     member = member or server.leader
     result, before = {}, revision_of(member)
     client = server.start_load(

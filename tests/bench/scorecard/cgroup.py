@@ -25,7 +25,9 @@ def _move_processes(source, target):
 
 
 class MemoryCgroup(contextlib.ExitStack):
-    """A child of this process's cgroup with `limit` bytes of memory and no swap. Raises RuntimeError if it cannot be made.
+    """A child of this process's cgroup with `limit` bytes of memory and no swap.
+
+    Raises RuntimeError if it cannot be made.
 
     Use it in a `with` statement, and end its processes before that ends.
     """
@@ -54,7 +56,9 @@ class MemoryCgroup(contextlib.ExitStack):
         return child
 
     def _enable_controller(self, parent):
-        """Version 2 limits children only if their parent has no processes, so those move to another child for the time."""
+        """Version 2 limits children only if their parent has no processes, so those move to another
+        child for the time.
+        """
         control = parent / 'cgroup.subtree_control'
         if 'memory' not in control.read_text().split():
             others = self._make_child(parent, 'others')
@@ -64,10 +68,13 @@ class MemoryCgroup(contextlib.ExitStack):
             self.callback(control.write_text, '-memory')
 
     def wrap(self, binary, directory):
-        """Returns a script in `directory` that runs `binary` in the cgroup, so that the binary sees the limit when it starts."""
+        """Returns a script in `directory` that runs `binary` in the cgroup, so that the binary sees
+        the limit when it starts.
+        """
         script = directory / 'limited'
         script.write_text(
-            f'#!/bin/sh -e\necho $$ >{shlex.quote(str(self._dir))}/cgroup.procs\nexec {shlex.quote(str(binary))} "$@"\n'
+            f'#!/bin/sh -e\necho $$ >{shlex.quote(str(self._dir))}/cgroup.procs\n'
+            f'exec {shlex.quote(str(binary))} "$@"\n'
         )
         script.chmod(0o755)
         return script

@@ -14,7 +14,10 @@ def _bar(y, length, color, x=LEFT):
 
 
 def draw(rows):
-    """Returns an SVG image with a bar for each row that has a ratio. In all rows, a smaller figure must be better."""
+    """Returns an SVG image with a bar for each row that has a ratio.
+
+    In all rows, a smaller figure must be better.
+    """
     rows = [row for row in rows if row.ratios()]
     height = TOP + STEP * len(rows)
     etcd_length = (WIDTH - LEFT - RIGHT) / max([1, *(row.ratio() for row in rows)])

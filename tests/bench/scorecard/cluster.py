@@ -36,7 +36,8 @@ def failover(candidate, load, how):
             return follower.call('maintenance/status', {}).get('leader')
 
         old = leader()
-        # etcd holds the writes that it forwarded to the old leader for seconds, so the client does not wait for them.
+        # etcd holds the writes that it forwarded to the old leader for seconds, so the client does
+        # not wait for them.
         with quiet_client(server, WRITES_PER_SECOND, follower, drain=0) as writes:
             server.leader.process.send_signal(how)
             wait_until(lambda: leader() not in (old, None), follower.log_tail, interval=0.1)

@@ -40,7 +40,9 @@ class Row:
         return ours / theirs if ours is not None and theirs else None
 
     def verdict(self, other=ETCD):
-        """A server is ahead if its worst run is better than the other's best run, or if it was killed less often."""
+        """A server is ahead if its worst run is better than the other's best run, or if it was
+        killed less often.
+        """
         ours, theirs = self.runs.get(OURS, []), self.runs.get(other, [])
         if min(len(ours), len(theirs)) < self.planned_runs:
             return UNKNOWN
@@ -51,7 +53,10 @@ class Row:
         return AHEAD if max(ours) < min(theirs) else BEHIND if min(ours) > max(theirs) else TIE
 
     def ratios(self, other=ETCD):
-        """Returns the ratios to show. If the runs of a server differ by more than a factor of two, those are the two extremes."""
+        """Returns the ratios to show.
+
+        If the runs of a server differ by more than a factor of two, those are the two extremes.
+        """
         if not self.ratio(other) or 0 in self.runs[other]:
             return []
         ours, theirs = self.runs[OURS], self.runs[other]

@@ -1,4 +1,6 @@
-"""The trials in which one client floods the server: beside a quiet client, and against a member with little memory."""
+"""The trials in which one client floods the server: beside a quiet client, and against a member
+with little memory.
+"""
 
 import functools
 
@@ -40,7 +42,10 @@ MEMORY_FLOODS = FLOODS | {
 
 
 def prepare_flood(candidate, server, flood):
-    """Writes the keys that the flood reads. Returns a function that runs the flood and returns its accepted requests a second."""
+    """Writes the keys that the flood reads.
+
+    Returns a function that runs the flood and returns its accepted requests a second.
+    """
     flags = flood | {
         'streams': candidate.count(flood['streams']),
         'keys': candidate.count(flood.get('keys', 10_000)),

@@ -1,4 +1,7 @@
-"""Turns results into text. A page receives the block NAME between `<!-- scorecard: NAME -->` and `<!-- end -->`."""
+"""Turns results into text.
+
+A page receives the block NAME between `<!-- scorecard: NAME -->` and `<!-- end -->`.
+"""
 
 import collections
 import json
@@ -59,13 +62,17 @@ def tally(rows, other=ETCD):
     counts = collections.Counter(row.verdict(other) for row in rows)
     failed = f' Runs of {counts[UNKNOWN]} failed.' if counts[UNKNOWN] else ''
     return (
-        f'Of {len(rows)} figures, Mainstay is ahead of {other} in {counts[AHEAD]}, tied in {counts[TIE]} and behind in '
+        f'Of {len(rows)} figures, Mainstay is ahead of {other} in {counts[AHEAD]}, '
+        f'tied in {counts[TIE]} and behind in '
         f'{counts[BEHIND]}.{failed}'
     )
 
 
 def conditions(results):
-    """Returns a table that says what was measured when. Parts with the same conditions share a line."""
+    """Returns a table that says what was measured when.
+
+    Parts with the same conditions share a line.
+    """
     groups = collections.defaultdict(list)
     for name, part in results.items():
         groups[
@@ -92,7 +99,10 @@ def part_block(part):
 
 
 def render(results):
-    """Returns the new text of each page and of the chart, by path. They show only Mainstay and etcd."""
+    """Returns the new text of each page and of the chart, by path.
+
+    They show only Mainstay and etcd.
+    """
     rows = rows_of(*results.values())
     by_name = {(row.load, row.figure): row for row in rows}
     headlines = [by_name.get(name, Row(*name, runs={}, planned_runs=1)) for name in HEADLINES]
@@ -114,7 +124,9 @@ def render(results):
 
 
 def terminal_report(results):
-    """Returns the tables with all servers, and then the rows in which Mainstay is behind each of them."""
+    """Returns the tables with all servers, and then the rows in which Mainstay is behind each of
+    them.
+    """
     sections, rows_beside = [], collections.defaultdict(list)
     for name, part in results.items():
         others = [server for server in part['versions'] if server != OURS]

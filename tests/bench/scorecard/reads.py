@@ -1,4 +1,6 @@
-"""The trials on stores that are filled with pods: lists, other reads, maintenance, and the start of an API server."""
+"""The trials on stores that are filled with pods: lists, other reads, maintenance, and the start of
+an API server.
+"""
 
 import contextlib
 import functools
@@ -17,7 +19,10 @@ PAGED = {'work': 'paged-list', 'limit': 500}
 
 
 def time_lists(server, seconds, work='list', **flags):
-    """Lists the pods back to back for `seconds`, and at least once. Returns the figures of one list."""
+    """Lists the pods back to back for `seconds`, and at least once.
+
+    Returns the figures of one list.
+    """
     result = server.load(work=work, seconds=seconds, **PODS, **ONE, **flags)
     return {
         'Time, ms': 1000 * result['seconds'] / result['requests'],
@@ -27,7 +32,9 @@ def time_lists(server, seconds, work='list', **flags):
 
 @contextlib.contextmanager
 def busy_host(processes_per_core):
-    """Keeps all cores busy with processes of normal priority, which share the members' scheduling group."""
+    """Keeps all cores busy with processes of normal priority, which share the members' scheduling
+    group.
+    """
     with contextlib.ExitStack() as stack:
         for _ in range(processes_per_core * len(os.sched_getaffinity(0))):
             # The loop also ends if this process is killed.

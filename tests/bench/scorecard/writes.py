@@ -13,7 +13,8 @@ def kubernetes(candidate, load, nodes, **flags):
             candidate.settle(server)
             before.update(device=bench.device_bytes(), processes=server.written_bytes())
 
-        # The history is as long as the measurement, so the compaction removes as many versions as the measurement adds.
+        # The history is as long as the measurement, so the compaction removes as many versions as
+        # the measurement adds.
         seconds = max(0.2, candidate.seconds(6))
         result = run_kubeload(
             server,

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Usage: conformance.py HOST:PORT
 
-Tests typical uses of etcd from Python, through the etcd3 client and through the JSON gateway. Every expectation must
-also hold for etcd 3.7, so run a new check against etcd first.
+Tests typical uses of etcd from Python, through the etcd3 client and through the JSON gateway. Every
+expectation must also hold for etcd 3.7, so run a new check against etcd first.
 """
 
 import base64

@@ -1,6 +1,7 @@
 """Runs the storage tests of Kubernetes' API server against Mainstay. See docs/internals/testing.md.
 
-The tests come unchanged from the module k8s.io/apiserver, which go.mod pins. The logs are in build/storage_tests.
+The tests come unchanged from the module k8s.io/apiserver, which go.mod pins. The logs are in
+build/storage_tests.
 """
 
 import argparse
@@ -29,18 +30,20 @@ PACKAGES = {
     )
 }
 
-# This test of the package `delegator` expects the cache to stay at the revision of the last consistent read. Follow-up
-# notifications move the cache to a newer revision, so the test runs without them.
+# This test of the package `delegator` expects the cache to stay at the revision of the last
+# consistent read. Follow-up notifications move the cache to a newer revision, so the test runs
+# without them.
 NEEDS_IDLE_CACHE = '^TestLists$/./^ConsistentList$'
 NO_FOLLOW_UPS = '--watch-follow-up-notifications=false'
 
-# The subtests that skip themselves with every server. The page lists the reasons. Any other skip fails the command.
+# The subtests that skip themselves with every server. The page lists the reasons. Any other skip
+# fails the command.
 SKIPPED_UPSTREAM = [
     r'TestWatch/WatchResync/compact=0/.*sendInitialEvents=true,_RV=beforeResync',
     r'TestLists/ListFromCacheSnapshot=\w+/List/test_List_with_limit_at_resource_version_0(_match=NotOlderThan)?',
 ]
-# The tests that allow the server only a fixed time, so that they also fail against etcd on a busy machine. Each of them
-# gets up to ATTEMPTS attempts.
+# The tests that allow the server only a fixed time, so that they also fail against etcd on a busy
+# machine. Each of them gets up to ATTEMPTS attempts.
 TIMED = {
     'etcd3': ['TestCompact'],
 }
@@ -59,7 +62,10 @@ class Suite:
         self.directory = golang.go(HERE, 'list', '-f', '{{.Dir}}', PACKAGES[name]).strip()
 
     def run(self, label, *test_flags, server_flags=''):
-        """Runs the tests once. Returns the log's path, and PASS, FAIL or SKIP for the name of each test and subtest."""
+        """Runs the tests once.
+
+        Returns the log's path, and PASS, FAIL or SKIP for the name of each test and subtest.
+        """
         log = OUT / f'{self.name}{label}.log'
         failure = run_step(
             Step(
@@ -76,23 +82,29 @@ class Suite:
             name: result
             for result, name in re.findall(r'^\s*--- (PASS|FAIL|SKIP): (\S+)', text, re.MULTILINE)
         }
-        # A binary that panics or hangs does not reach its last line, and leaves tests without a result.
+        # A binary that panics or hangs does not reach its last line, and leaves tests without a
+        # result.
         if not re.search(r'^(PASS|FAIL)$', text, re.MULTILINE) or (failure or '').startswith(
             'exit'
         ) != ('FAIL' in results.values()):
             sys.exit(
-                f'{text[-4000:]}\nThe tests of {self.name} ended abnormally ({failure}). The log is {log}.'
+                f'{text[-4000:]}\nThe tests of {self.name} ended abnormally ({failure}). '
+                f'The log is {log}.'
             )
         return log, results
 
     def check(self, label, *test_flags, server_flags=''):
-        """Runs the tests and prints each problem. Returns the result of each test and subtest, as run() does."""
+        """Runs the tests and prints each problem.
+
+        Returns the result of each test and subtest, as run() does.
+        """
         log, results = self.run(label, *test_flags, server_flags=server_flags)
         for name in TIMED.get(self.name, ()):
             for attempt in range(2, ATTEMPTS + 1):
                 if results.get(name) == 'FAIL':
                     print(
-                        f'{name} has a time limit and failed. Attempt {attempt} of {ATTEMPTS} follows.'
+                        f'{name} has a time limit and failed. '
+                        f'Attempt {attempt} of {ATTEMPTS} follows.'
                     )
                     results |= self.run(
                         f'-{name}', f'-test.run=^{name}$', server_flags=server_flags
@@ -107,7 +119,10 @@ class Suite:
         return results
 
     def check_that_the_cache_is_only_fresher(self):
-        """Runs NEEDS_IDLE_CACHE with follow-up notifications. Exits if it fails for any reason but a newer revision."""
+        """Runs NEEDS_IDLE_CACHE with follow-up notifications.
+
+        Exits if it fails for any reason but a newer revision.
+        """
         log, results = self.run('-follow-ups', f'-test.run={NEEDS_IDLE_CACHE}')
         text = log.read_text(errors='replace')
         failed = [
@@ -119,7 +134,8 @@ class Suite:
             (int(expected), int(actual))
             for expected, actual in re.findall(r'expected: (\d+)\s+actual +: (\d+)', text)
         ]
-        # The test writes up to twice between the read that it takes the expected revision from and this list.
+        # The test writes up to twice between the read that it takes the expected revision from and
+        # this list.
         if (
             len(failed) != len(revisions)
             or any(actual - expected not in (1, 2) for expected, actual in revisions)
@@ -130,10 +146,12 @@ class Suite:
             or ('FAIL' in results.values() and not failed)
         ):
             sys.exit(
-                f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. The log is {log}.'
+                f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. '
+                f'The log is {log}.'
             )
         print(
-            f'Lists in ConsistentList that follow-up notifications moved to a newer revision: {len(failed)}'
+            'Lists in ConsistentList that follow-up notifications moved to a newer revision: '
+            f'{len(failed)}'
         )
 
 
@@ -152,7 +170,10 @@ def check_package(suite, args):
 
 
 def check_packages(suites, args):
-    """Tests the packages at the same time, because their tests mostly wait. Returns a list of (name, result) pairs."""
+    """Tests the packages at the same time, because their tests mostly wait.
+
+    Returns a list of (name, result) pairs.
+    """
     results = []
     with concurrent.futures.ThreadPoolExecutor(len(suites)) as pool:
         try:
@@ -171,7 +192,8 @@ def summarize(results):
     tests = collections.Counter(result for name, result in results if '/' not in name)
     subtests = collections.Counter(result for name, result in results if '/' in name)
     return (
-        f'{tests["PASS"]} of {tests.total()} tests passed, with {subtests["PASS"]} of {subtests.total()} subtests; '
+        f'{tests["PASS"]} of {tests.total()} tests passed, '
+        f'with {subtests["PASS"]} of {subtests.total()} subtests; '
         f'upstream skips {tests["SKIP"] + subtests["SKIP"]}'
     )
 

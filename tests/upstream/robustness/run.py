@@ -25,7 +25,8 @@ ATTEMPTS = 5  # How often a scenario may run if the machine is too slow for its 
 TIMEOUT_S = (
     600  # The suite allows one minute for the fault and five minutes for the linearizability check.
 )
-# Runs a command in new namespaces. The suite uses fixed ports, and the kernel ends all its members when it exits.
+# Runs a command in new namespaces. The suite uses fixed ports, and the kernel ends all its members
+# when it exits.
 ISOLATED = [
     'unshare',
     *(['--map-root-user'] if os.geteuid() else []),
@@ -69,7 +70,9 @@ class Suite:
         ]
 
     def scenarios(self):
-        """Returns a dictionary that says for each scenario's name whether it can run without failpoints."""
+        """Returns a dictionary that says for each scenario's name whether it can run without
+        failpoints.
+        """
         listing = run_or_exit(*self.command, '-test.run=^TestList$')
         return {
             name: external == 'true'
@@ -77,7 +80,10 @@ class Suite:
         }
 
     def run(self, name, directory):
-        """Runs a scenario once, and returns its exit status and its log. `directory` gets the log and the report."""
+        """Runs a scenario once, and returns its exit status and its log.
+
+        `directory` gets the log and the report.
+        """
         directory.mkdir(parents=True)
         command = [
             *ISOLATED,
@@ -101,7 +107,10 @@ class Suite:
 
 
 def run_scenario(suite, name, number):
-    """Runs a scenario until it has a verdict, or ATTEMPTS times. Prints each outcome, and returns the last Verdict."""
+    """Runs a scenario until it has a verdict, or ATTEMPTS times.
+
+    Prints each outcome, and returns the last Verdict.
+    """
     for attempt in range(1, ATTEMPTS + 1):
         began, directory = time.monotonic(), RESULTS / name / f'{number}.{attempt}'
         verdict, detail = judge(
@@ -168,7 +177,8 @@ def main():
     probe = subprocess.run([*ISOLATED, 'true'], env={'PATH': PATH}, capture_output=True, text=True)
     if probe.returncode != 0:
         cannot_run(
-            f'user, network and PID namespaces are needed; run as root outside a container ({probe.stderr.strip()})'
+            'user, network and PID namespaces are needed; '
+            f'run as root outside a container ({probe.stderr.strip()})'
         )
     run_or_exit(sys.executable, '-m', 'tests.upstream.robustness.verdict_test')
     server = find_server(arguments)
@@ -195,7 +205,8 @@ def main():
         sys.exit(f'{len(failed)} of {len(outcomes)} scenarios failed: {" ".join(failed)}')
     if too_slow:
         cannot_run(
-            f'this machine was too slow for the traffic of {" ".join(too_slow)}; use a faster or an idle machine'
+            f'this machine was too slow for the traffic of {" ".join(too_slow)}; '
+            'use a faster or an idle machine'
         )
     groups = collections.Counter(name.partition('/')[0] for name, _ in outcomes)
     print(

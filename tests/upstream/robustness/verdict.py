@@ -1,6 +1,7 @@
 """Decides what one run of etcd's robustness suite has shown.
 
-The suite's exit status is not enough. It is also 0 if the suite skipped a scenario or a check, or could not read a WAL.
+The suite's exit status is not enough. It is also 0 if the suite skipped a scenario or a check, or
+could not read a WAL.
 """
 
 import enum
@@ -25,14 +26,18 @@ class Verdict(enum.Enum):
 
 
 def judge(status, log, planted=False, is_etcd=False):
-    """Returns the Verdict on a run and a line that explains it. If `planted` is true, the run must find a violation."""
+    """Returns the Verdict on a run and a line that explains it.
+
+    If `planted` is true, the run must find a violation.
+    """
     errors = [' '.join(error.split()) for error in ERROR.findall(log)]
     if planted and VIOLATION in errors:
         return Verdict.PASSED, 'the linearizability check found the planted violation'
     slow = [error for error in errors if error.startswith(TOO_LITTLE_TRAFFIC)]
     problems = [error for error in errors if error not in slow] + OTHER_PROBLEM.findall(log)
     if not is_etcd:
-        # Mainstay repairs a damaged or diverged store by itself, which could hide the damage from the suite.
+        # Mainstay repairs a damaged or diverged store by itself, which could hide the damage from
+        # the suite.
         problems += [found[0] for found in DAMAGE.finditer(log)]
     problems += [f'the log lacks "{check}"' for check in CHECKS if f'\t{check}\t' not in log]
     if problems:

@@ -23,7 +23,10 @@ def write_archive(build):
 
 
 def write_debug_symbols(build):
-    """Writes an archive with the symbols of the static and the dynamic binaries. A debugger finds them by build ID."""
+    """Writes an archive with the symbols of the static and the dynamic binaries.
+
+    A debugger finds them by build ID.
+    """
     for binary in (
         build.directory / directory / program
         for directory in ('bin', 'static/bin')

@@ -106,7 +106,9 @@ class Build:
         self.installed = self.work / 'installed/usr'
 
     def stage(self):
-        """Runs `cmake --install` into `installed`, and strips those binaries and a copy of the static ones."""
+        """Runs `cmake --install` into `installed`, and strips those binaries and a copy of the
+        static ones.
+        """
         run_or_exit(
             'env',
             f'DESTDIR={self.installed.parent}',
@@ -136,14 +138,16 @@ class Build:
     def copy_static_programs(self, directory):
         """Creates `directory` with the static binaries, under their own names and under etcd's."""
         shutil.copytree(self.work / 'static', directory)
-        # Installers copy single files, so a symbolic link would not do. In a tar file, the first name of a file has the
-        # data. That is etcd's name, so it can also be extracted alone.
+        # Installers copy single files, so a symbolic link would not do. In a tar file, the first
+        # name of a file has the data. That is etcd's name, so it can also be extracted alone.
         for name, program in ETCD_NAMES.items():
             os.link(directory / program, directory / name)
 
     @functools.cached_property
     def dynamic_components(self):
-        """The Components inside the dynamically linked programs: static libraries, header libraries and the console's script."""
+        """The Components inside the dynamically linked programs: static libraries, header libraries
+        and the console's script.
+        """
         commands = run_or_exit(
             self.cache['CMAKE_MAKE_PROGRAM'], '-C', self.directory, '-t', 'commands', 'programs'
         )
@@ -158,7 +162,9 @@ class Build:
 
     @functools.cached_property
     def static_components(self):
-        """The Components inside the static programs. tools/cmake/link_static has recorded which libraries the linker read."""
+        """The Components inside the static programs. tools/cmake/link_static has recorded which
+        libraries the linker read.
+        """
         records = (
             json.loads((self.directory / f'static/contents/{program}.json').read_text())
             for program in PROGRAMS

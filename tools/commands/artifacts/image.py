@@ -1,4 +1,7 @@
-"""Writes the OCI image layout. Its only tag names an index, which has one image for each architecture."""
+"""Writes the OCI image layout.
+
+Its only tag names an index, which has one image for each architecture.
+"""
 
 import dataclasses
 import gzip
@@ -54,8 +57,10 @@ def _make_layer(build):
     for component in build.static_components | bundled:
         write_file(
             root / 'var/lib/dpkg/status.d' / component.package,
-            f'Package: {component.package}\nStatus: install ok installed\nArchitecture: {component.architecture}\n'
-            f'Source: {component.source} ({component.source_version})\nVersion: {component.version}\n',
+            f'Package: {component.package}\nStatus: install ok installed\n'
+            f'Architecture: {component.architecture}\n'
+            f'Source: {component.source} ({component.source_version})\n'
+            f'Version: {component.version}\n',
         )
     pack(build.work / 'layer.tar', root, '.')
     return (build.work / 'layer.tar').read_bytes()

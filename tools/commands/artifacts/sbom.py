@@ -1,4 +1,6 @@
-"""Writes the software bill of materials of an artifact, as an SPDX 2.3 document in JSON, and the licenses that go with it."""
+"""Writes the software bill of materials of an artifact, as an SPDX 2.3 document in JSON, and the
+licenses that go with it.
+"""
 
 import hashlib
 import json
@@ -101,9 +103,11 @@ def _document(build, name, linked, bundled):
 
 
 def write_sbom(build, name, directory, linked=(), bundled=()):
-    """Writes the bill of materials of the artifact `name` into `directory`, and beside the artifact.
+    """Writes the bill of materials of the artifact `name` into `directory`, and beside the
+    artifact.
 
-    `linked` are the Components whose code is in the binaries, and `bundled` are those whose files are in the artifact.
+    `linked` are the Components whose code is in the binaries, and `bundled` are those whose files
+    are in the artifact.
     """
     text = json.dumps(_document(build, name, linked, bundled), indent=2) + '\n'
     write_file(directory / 'sbom.spdx.json', text)
@@ -111,7 +115,9 @@ def write_sbom(build, name, directory, linked=(), bundled=()):
 
 
 def write_sbom_and_licenses(build, name, directory, bundled=()):
-    """Calls write_sbom() for an artifact with the static binaries, and adds all licenses to `directory`."""
+    """Calls write_sbom() for an artifact with the static binaries, and adds all licenses to
+    `directory`.
+    """
     write_sbom(build, name, directory, build.static_components, bundled)
     shutil.copyfile(ROOT / 'LICENSE', directory / 'LICENSE')
     shutil.copytree('/usr/share/common-licenses', directory / 'licenses/common-licenses')

@@ -20,7 +20,9 @@ def _commit_suffix(build):
 
 
 def _shlibdeps_flags(build):
-    """Returns the flags with which dpkg-shlibdeps finds the packages of the build's shared libraries."""
+    """Returns the flags with which dpkg-shlibdeps finds the packages of the build's shared
+    libraries.
+    """
     if not build.sysroot:
         return ''
     # dpkg-shlibdeps knows no sysroots, so it gets a package database with the full paths.
@@ -35,7 +37,9 @@ def _shlibdeps_flags(build):
 
 
 def write_debs(build):
-    """Writes the package mainstay, with the dynamically linked binaries, and the package mainstay-etcd."""
+    """Writes the package mainstay, with the dynamically linked binaries, and the package
+    mainstay-etcd.
+    """
     debian = shutil.copytree(ROOT / 'deploy/debian', build.work / 'debian')
     for suffix in 'default', 'service', 'sysusers':
         shutil.copy(SYSTEMD / f'mainstay.{suffix}', debian)
@@ -44,7 +48,8 @@ def write_debs(build):
     maintainer = re.search('Maintainer: (.*)', (debian / 'control').read_text())[1]
     (debian / 'changelog').write_text(
         f'mainstay ({version}) unstable; urgency=medium\n\n'
-        f'  * Compatible with etcd {build.etcd_version}. The changes are listed in changelog.gz.\n\n'
+        f'  * Compatible with etcd {build.etcd_version}. The changes are listed in changelog.gz.\n'
+        '\n'
         f' -- {maintainer}  {email.utils.formatdate(build.epoch)}\n'
     )
     names = build.work / 'names'
