@@ -1,8 +1,9 @@
-"""Runs a real kube-apiserver on three members that are killed, paused, partitioned and replaced,
-one at a time.
+"""Runs a real kube-apiserver on three members that suffer one fault at a time.
 
-Usage: faults.py --server MAINSTAY --apiserver-dir DIR --work DIR [--minutes 30] [--every 10]
-[--port N]
+Usage: faults.py --server MAINSTAY --apiserver-dir DIR --work DIR
+                 [--minutes 30] [--every 10] [--port N]
+
+The members are killed, paused, partitioned and replaced.
 
 Clients keep creating and updating objects while one watch follows them. The clients time out after
 two seconds, like controllers that hold a lease, because a request that reached a paused member gets
@@ -17,6 +18,7 @@ injects the faults.
 
 import argparse
 import contextlib
+import itertools
 import json
 import os
 import subprocess
@@ -35,7 +37,10 @@ class Writer(threading.Thread):
     def __init__(self, api, number, stop, successes):
         super().__init__(daemon=True)
         self.api, self.number, self.stop, self.successes = api, number, stop, successes
-        self.acknowledged, self.asked, self.errors, self.strange = {}, {}, 0, []
+        self.acknowledged = {}  # The last acknowledged value of each object.
+        self.asked = {}  # The last value that was sent for each object.
+        self.errors = 0
+        self.vanished = []  # The acknowledged objects that were not found, with the responses.
 
     def run(self):
         n = 0
@@ -59,7 +64,7 @@ class Writer(threading.Thread):
             else:
                 self.errors += 1
                 if status == 404 and name in self.acknowledged:
-                    self.strange.append((name, reply))
+                    self.vanished.append((name, reply))
                 time.sleep(0.02)
 
 
@@ -90,41 +95,47 @@ def follow(api, stop, seen):
         time.sleep(0.05)
 
 
+def longest_gap(times):
+    """Returns the longest interval between sorted times, or infinity if there is no interval."""
+    gaps = (later - earlier for earlier, later in itertools.pairwise(times))
+    return max(gaps, default=float('inf'))
+
+
 def main():
-    p = argparse.ArgumentParser()
-    p.add_argument('--server', required=True)
-    p.add_argument('--apiserver-dir', required=True)
-    p.add_argument('--work', required=True)
-    p.add_argument('--minutes', type=float, default=30)
-    p.add_argument('--every', type=float, default=10)
-    p.add_argument('--outage', type=float, default=5)
-    p.add_argument('--port', type=int, default=16443)
-    p.add_argument('--seed', type=int, default=1)
-    a = p.parse_args()
-    os.makedirs(a.work, exist_ok=True)
-    where = os.path.join(a.work, 'cluster.json')
-    if os.path.exists(where):
-        os.remove(where)
+    parser = argparse.ArgumentParser()
+    parser.add_argument('--server', required=True)
+    parser.add_argument('--apiserver-dir', required=True)
+    parser.add_argument('--work', required=True)
+    parser.add_argument('--minutes', type=float, default=30)
+    parser.add_argument('--every', type=float, default=10)
+    parser.add_argument('--outage', type=float, default=5)
+    parser.add_argument('--port', type=int, default=16443)
+    parser.add_argument('--seed', type=int, default=1)
+    args = parser.parse_args()
+    os.makedirs(args.work, exist_ok=True)
+    description_path = os.path.join(args.work, 'cluster.json')
+    if os.path.exists(description_path):
+        os.remove(description_path)
     program = golang.build(golang.MODULE, './crash', golang.TOOLS / 'crash')
     cluster = subprocess.Popen(
         [
             program,
             '-server',
-            os.path.abspath(a.server),
+            os.path.abspath(args.server),
             '-members',
             '3',
             '-namespaces',
             '-tls',
             '-hold',
-            where,
+            description_path,
             '-seed',
-            str(a.seed),
+            str(args.seed),
             '-for',
-            '%ds' % (a.minutes * 60),
+            '%ds' % (args.minutes * 60),
             '-every',
-            '%gs' % a.every,
+            '%gs' % args.every,
             '-dir',
-            os.path.join(a.work, 'cluster'),
+            os.path.join(args.work, 'cluster'),
         ],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -136,24 +147,26 @@ def main():
         at_end.callback(cluster.kill)
         at_end.callback(cluster.wait, 120)
         at_end.callback(cluster.stdin.close)
-        wait_until(lambda: os.path.exists(where) or cluster.poll() is not None, timeout=300)
-        check('the cluster started', os.path.exists(where))
-        with open(where, encoding='utf-8') as f:
-            at = json.load(f)
+        wait_until(
+            lambda: os.path.exists(description_path) or cluster.poll() is not None, timeout=300
+        )
+        check('the cluster started', os.path.exists(description_path))
+        with open(description_path, encoding='utf-8') as f:
+            description = json.load(f)
         api = ApiServer(
-            a.apiserver_dir,
-            os.path.join(a.work, 'api'),
-            at['endpoints'],
-            a.port,
-            tls=(at['ca'], at['cert'], at['key']),
+            args.apiserver_dir,
+            os.path.join(args.work, 'api'),
+            description['endpoints'],
+            args.port,
+            tls=(description['ca'], description['cert'], description['key']),
         )
         at_end.callback(api.close)
         stop, successes, seen = threading.Event(), [], {}
-        impatient = Api(os.path.join(a.work, 'api'), a.port, timeout=2)
+        impatient = Api(os.path.join(args.work, 'api'), args.port, timeout=2)
         writers = [Writer(impatient, i, stop, successes) for i in range(8)]
         watcher = threading.Thread(target=follow, args=(api, stop, seen), daemon=True)
-        for t in [*writers, watcher]:
-            t.start()
+        for thread in [*writers, watcher]:
+            thread.start()
         faults = []
         for line in cluster.stdout:
             words = line.split()
@@ -162,63 +175,62 @@ def main():
             if len(words) == 4 and words[1].isalpha() or 'one-way' in words:
                 faults.append((float(words[0]), ' '.join(words[1:3])))
                 print(time.strftime('%H:%M:%S'), ' '.join(words[1:]), flush=True)
-        check(
-            'the cluster survived %d faults' % len(faults), cluster.poll() is None and bool(faults)
-        )
-        time.sleep(
-            5
-        )  # Keeps the load running, so that an outage after the last fault is measured too.
+        check('the cluster survived %d faults' % len(faults), cluster.poll() is None)
+        check('faults were injected', faults)
+        # Keeps the load running, so that an outage after the last fault is measured too.
+        time.sleep(5)
         stop.set()
-        for w in writers:
-            w.join(60)
+        for writer in writers:
+            writer.join(60)
         outages = {}
         successes.sort()
-        ends = [at for at, _ in faults[1:]] + [time.time()]
-        for (begin, name), end in zip(faults, ends):
-            near = [t for t in successes if begin - 1 <= t <= end + 1]
-            gap = max((y - x for x, y in zip(near, near[1:])), default=float('inf'))
-            outages.setdefault(name, []).append(gap)
+        ends = [begin for begin, _ in faults[1:]] + [time.time()]
+        for (begin, name), end in zip(faults, ends, strict=True):
+            near = [moment for moment in successes if begin - 1 <= moment <= end + 1]
+            outages.setdefault(name, []).append(longest_gap(near))
         for name, gaps in sorted(outages.items()):
             gaps.sort()
             print(
                 '%-18s %3d times; no write for p50 %.2f s, max %.2f s'
                 % (name, len(gaps), gaps[len(gaps) // 2], gaps[-1])
             )
-        worst = max(g for gaps in outages.values() for g in gaps)
+        worst = max(map(max, outages.values()))
         check(
-            'the API server writes again within %g s of each fault' % a.outage,
-            worst <= a.outage,
+            'the API server writes again within %g s of each fault' % args.outage,
+            worst <= args.outage,
             worst,
         )
         status, listed = api.call('GET', MAPS)
         held = {
-            m['metadata']['name']: int(m['data']['value'])
-            for m in listed['items']
-            if m['metadata']['name'].startswith('w')
+            item['metadata']['name']: int(item['data']['value'])
+            for item in listed['items']
+            if item['metadata']['name'].startswith('w')
         }
         lost = [
-            (n, v, held.get(n))
-            for w in writers
-            for n, v in w.acknowledged.items()
-            if not v <= held.get(n, -1) <= w.asked[n]
+            (name, value, held.get(name))
+            for writer in writers
+            for name, value in writer.acknowledged.items()
+            if not value <= held.get(name, -1) <= writer.asked[name]
         ]
-        total = len(successes)
+        errors = sum(writer.errors for writer in writers)
         check(
-            '%d acknowledged changes, none lost (%d requests failed meanwhile)'
-            % (total, sum(w.errors for w in writers)),
-            not lost and not any(w.strange for w in writers),
-            (lost[:3], [w.strange[:1] for w in writers]),
+            f'{len(successes)} acknowledged changes, none lost '
+            f'({errors} requests failed meanwhile)',
+            not lost,
+            lost[:3],
         )
+        vanished = [found for writer in writers for found in writer.vanished[:1]]
+        check('no acknowledged object was ever missing', not vanished, vanished)
 
         def unseen():
-            return [n for n, v in held.items() if seen.get(n, [None])[-1] != v]
+            return [name for name, value in held.items() if seen.get(name, [None])[-1] != value]
 
         wait_until(
             lambda: not unseen(),
             lambda: f'the watch missed the last change of {unseen()[:3]}',
             timeout=10,
         )
-        disorder = [n for n, values in seen.items() if n and values != sorted(values)]
+        disorder = [name for name, values in seen.items() if name and values != sorted(values)]
         check("the watch saw every object's changes in order", not disorder, disorder[:3])
 
 

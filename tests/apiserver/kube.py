@@ -37,24 +37,20 @@ def parallel(work, items):
 
 def has_each_map_once(items, maps):
     names = [item['metadata']['name'] for item in items]
-    return sorted(name for name in names if name.startswith('map-')) == sorted(
-        f'map-{i}' for i in range(maps)
-    )
+    found = [name for name in names if name.startswith('map-')]
+    return sorted(found) == sorted(f'map-{i}' for i in range(maps))
 
 
 def create_maps(api, namespaces, maps):
-    parallel(
-        lambda i: api.request('POST', '/api/v1/namespaces', {'metadata': {'name': f'ns-{i}'}}),
-        range(namespaces),
-    )
-    parallel(
-        lambda i: api.request(
-            'POST',
-            f'/api/v1/namespaces/ns-{i % namespaces}/configmaps',
-            config_map(f'map-{i}', 'x' * 200),
-        ),
-        range(maps),
-    )
+    def create_namespace(i):
+        api.request('POST', '/api/v1/namespaces', {'metadata': {'name': f'ns-{i}'}})
+
+    def create_map(i):
+        path = f'/api/v1/namespaces/ns-{i % namespaces}/configmaps'
+        api.request('POST', path, config_map(f'map-{i}', 'x' * 200))
+
+    parallel(create_namespace, range(namespaces))
+    parallel(create_map, range(maps))
 
 
 def paging(api, maps):
@@ -72,19 +68,15 @@ def paging_across_compaction(api, store_port):
     token = api.request('GET', ALL_MAPS, query={'limit': 10})['metadata']['continue']
     for i in range(20):
         api.request('PATCH', f'{FIRST_MAPS}/map-0', {'data': {'touch': str(i)}})
-    header = json.loads(
-        http_request(store_port, 'POST', '/v3/kv/range', json.dumps({'key': encode('x')}))[1]
-    )['header']
+    _, body = http_request(store_port, 'POST', '/v3/kv/range', json.dumps({'key': encode('x')}))
+    header = json.loads(body)['header']
     status, body = http_request(
         store_port, 'POST', '/v3/kv/compaction', json.dumps({'revision': header['revision']})
     )
     check('the store compacts', status == 200, body)
     status, expired = api.call('GET', ALL_MAPS, query={'limit': 10, 'continue': token})
-    check(
-        'a page across a compaction is 410, with a fresh token',
-        status == 410 and expired['metadata'].get('continue'),
-        expired,
-    )
+    check('a page across a compaction is 410', status == 410, expired)
+    check('that response has a fresh token', expired['metadata'].get('continue'), expired)
     page = api.request(
         'GET', ALL_MAPS, query={'limit': 10, 'continue': expired['metadata']['continue']}
     )
@@ -92,9 +84,8 @@ def paging_across_compaction(api, store_port):
 
 
 def watching(api, updates):
-    version = api.request('POST', FIRST_MAPS, config_map('watched', 'first'))['metadata'][
-        'resourceVersion'
-    ]
+    created = api.request('POST', FIRST_MAPS, config_map('watched', 'first'))
+    version = created['metadata']['resourceVersion']
     values = [str(i) for i in range(updates)]
 
     def follow():
@@ -120,27 +111,21 @@ def watching(api, updates):
 
 def watch_list(api, maps):
     items, ended = [], False
-    for event in api.watch(
-        ALL_MAPS,
-        {
-            'sendInitialEvents': 'true',
-            'resourceVersionMatch': 'NotOlderThan',
-            'allowWatchBookmarks': 'true',
-            'timeoutSeconds': 60,
-        },
-    ):
+    query = {
+        'sendInitialEvents': 'true',
+        'resourceVersionMatch': 'NotOlderThan',
+        'allowWatchBookmarks': 'true',
+        'timeoutSeconds': 60,
+    }
+    for event in api.watch(ALL_MAPS, query):
         assert event['type'] != 'ERROR', event
         if event['type'] == 'ADDED':
             items.append(event['object'])
-        elif ended := 'k8s.io/initial-events-end' in event['object']['metadata'].get(
-            'annotations', {}
-        ):
+        elif 'k8s.io/initial-events-end' in event['object']['metadata'].get('annotations', {}):
+            ended = True
             break
-    check(
-        'WatchList: all initial events and their end',
-        ended and has_each_map_once(items, maps),
-        len(items),
-    )
+    check('WatchList: the initial events end', ended, len(items))
+    check('WatchList: all initial events', has_each_map_once(items, maps), len(items))
 
 
 def wait_for_widgets(api):
@@ -174,19 +159,17 @@ def create_widgets(api, count):
         },
     )
     wait_for_widgets(api)
-    parallel(
-        lambda i: api.request(
-            'POST',
-            WIDGETS,
-            {
-                'apiVersion': 'example.org/v1',
-                'kind': 'Widget',
-                'metadata': {'name': f'w-{i}'},
-                'spec': {'size': i},
-            },
-        ),
-        range(count),
-    )
+
+    def create(i):
+        widget = {
+            'apiVersion': 'example.org/v1',
+            'kind': 'Widget',
+            'metadata': {'name': f'w-{i}'},
+            'spec': {'size': i},
+        }
+        api.request('POST', WIDGETS, widget)
+
+    parallel(create, range(count))
 
 
 def create_and_renew_leases(api, count):

@@ -1,5 +1,6 @@
-"""Makes bad edits under a real kube-apiserver and kube-controller-manager, compacts, and finds and
-reverts the edits.
+"""Makes bad edits, compacts, and then finds and reverts the edits.
+
+It runs a real kube-apiserver and kube-controller-manager.
 
 Usage: revert.py --bin DIR --apiserver-dir DIR
 
@@ -41,23 +42,18 @@ class Shop(ControlPlane):
         Reports them as ready, as a kubelet would.
         """
         pods = self.request('GET', f'{CORE}/pods?labelSelector=app={app}')['items']
+        ready = {
+            'status': {'phase': 'Running', 'conditions': [{'type': 'Ready', 'status': 'True'}]}
+        }
         for pod in pods:
-            self.api.call(
-                'PATCH',
-                f'{CORE}/pods/{pod["metadata"]["name"]}/status',
-                {
-                    'status': {
-                        'phase': 'Running',
-                        'conditions': [{'type': 'Ready', 'status': 'True'}],
-                    }
-                },
-            )
+            self.api.call('PATCH', f'{CORE}/pods/{pod["metadata"]["name"]}/status', ready)
         return [pod['spec']['containers'][0]['image'] for pod in pods] == [image] * count
 
 
 def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: True):
-    """`manifest(version)` returns the object.
+    """Applies an object, edits it, and checks that the edit can be found and reverted.
 
+    `manifest(version)` returns the object, and `part` is the field that the edit changes.
     `settled(version)` returns whether its controller has finished.
     """
     shop.wait(lambda: shop.apply(path, manifest('1.4')))
@@ -71,27 +67,22 @@ def edit_and_revert(shop, name, path, manifest, part, settled=lambda version: Tr
 
     found = shop.ctl('history', '--namespace', 'shop', '--since', moment, '--diff')
     diff = re.findall(r'(?m)^(?:@@|[-+ ]).*', found.stdout)
-    check(
-        f'{name}: history shows the edit and its author in a short diff',
-        len(diff) <= DIFF_LINES_MAX
-        and re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout) is not None
-        and 'kubectl-patch' in found.stdout,
-        found,
-    )
+    check(f'{name}: history shows a short diff', len(diff) <= DIFF_LINES_MAX, found)
+    shows_edit = re.search(r'(?m)^-.*1\.4.*\n\+.*1\.5', found.stdout)
+    check(f'{name}: history shows the edit', shows_edit, found)
+    check(f'{name}: history shows its author', 'kubectl-patch' in found.stdout, found)
     done = shop.ctl('revert', name, '-n', 'shop', '--at', moment, '--yes')
-    check(
-        f'{name}: reverted from the backups',
-        done.returncode == 0 and 'from the backups' in done.stdout,
-        done,
-    )
+    check(f'{name}: revert succeeds', done.returncode == 0, done)
+    check(f'{name}: revert reads from the backups', 'from the backups' in done.stdout, done)
     shop.wait(lambda: settled('1.4'))
     after = shop.request('GET', path)
     generation = bad['metadata'].get('generation')
+    next_generation = generation and generation + 1  # Not every kind has a generation.
+    metadata = after['metadata']
+    check(f'{name}: it has the earlier content', after[part] == good[part], after)
+    check(f'{name}: it has its UID', metadata['uid'] == good['metadata']['uid'], after)
     check(
-        f'{name}: it has the earlier content, its UID and the next generation',
-        (after[part], after['metadata']['uid'], after['metadata'].get('generation'))
-        == (good[part], good['metadata']['uid'], generation and generation + 1),
-        after,
+        f'{name}: it has the next generation', metadata.get('generation') == next_generation, after
     )
     found = shop.ctl('history', name, '-n', 'shop', '--since', moment)
     check(f'{name}: history names the revert', 'mainstayctl-revert' in found.stdout, found)
@@ -136,35 +127,25 @@ def expect_refusal(shop, name, path, change, reason):
     revision = shop.request('GET', path)['metadata']['resourceVersion']
     shop.patch(path, change)
     done = shop.ctl('revert', name, '-n', 'shop', '--at', revision, '--yes')
-    check(
-        f'{name}: refused because of {reason}', done.returncode == 1 and reason in done.stderr, done
-    )
+    check(f'{name}: revert is refused', done.returncode == 1, done)
+    check(f'{name}: the reason is {reason}', reason in done.stderr, done)
 
 
 def repair_piped_value(shop):
     """Appends a newline to the Deployment, as `get | put` does."""
     shop.manager.kill()
-    (stored,) = shop.member.call('kv/range', {'key': encode('/registry/deployments/shop/web')})[
-        'kvs'
-    ]
+    response = shop.member.call('kv/range', {'key': encode('/registry/deployments/shop/web')})
+    (stored,) = response['kvs']
     revision = str(state(shop.member)[0])
-    shop.member.call(
-        'kv/put',
-        {
-            'key': stored['key'],
-            'value': base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode(),
-        },
-    )
+    value = base64.b64encode(base64.b64decode(stored['value']) + b'\n').decode()
+    shop.member.call('kv/put', {'key': stored['key'], 'value': value})
     check(
         'a stray newline breaks the object',
         shop.api.call('GET', f'{APPS}/deployments/web')[0] == 500,
     )
     done = shop.ctl('revert', 'deploy/web', '-n', 'shop', '--at', revision, '--yes')
-    check(
-        'revert repairs it',
-        shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200 and 'Repair:' in done.stdout,
-        done,
-    )
+    check('revert repairs it', shop.api.call('GET', f'{APPS}/deployments/web')[0] == 200, done)
+    check('revert reports the repair', 'Repair:' in done.stdout, done)
 
 
 def revert_custom_resource(shop):
@@ -203,22 +184,47 @@ def revert_custom_resource(shop):
             },
         },
     )
-    edit_and_revert(
-        shop,
-        'widget/blue',
-        f'{WIDGETS}/blue',
-        lambda version: {
+
+    def manifest(version):
+        return {
             'apiVersion': 'example.com/v1',
             'kind': 'Widget',
             'spec': {'version': version, 'size': 2**53 + 1},
-        },
-        'spec',
-    )
+        }
+
+    edit_and_revert(shop, 'widget/blue', f'{WIDGETS}/blue', manifest, 'spec')
     expect_refusal(shop, 'widget/blue', f'{WIDGETS}/blue', {'spec': {'size': 2**54}}, 'spec.size')
 
 
+def revert_config_map(shop):
+    def manifest(version):
+        return {'apiVersion': 'v1', 'kind': 'ConfigMap', 'data': {'version': version}}
+
+    path = f'{CORE}/configmaps/settings'
+    edit_and_revert(shop, 'cm/settings', path, manifest, 'data')
+    expect_refusal(shop, 'cm/settings', path, {'immutable': True}, 'immutable')
+
+
+def revert_service(shop):
+    def manifest(version):
+        return {
+            'apiVersion': 'v1',
+            'kind': 'Service',
+            'spec': {
+                'type': 'NodePort',
+                'selector': {'version': version},
+                'ports': [{'port': 80, 'nodePort': 30080}],
+            },
+        }
+
+    path = f'{CORE}/services/web'
+    edit_and_revert(shop, 'svc/web', path, manifest, 'spec')
+    other_node_port = {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}}
+    expect_refusal(shop, 'svc/web', path, other_node_port, 'ports')
+
+
 def undo_after_rollout(shop):
-    """Runs only `history` and the command that it prints, after a bad edit has replaced 200 pods."""
+    """Undoes a bad edit that replaced 200 pods, with only `history` and the command it prints."""
 
     def template(image):
         return {
@@ -246,18 +252,16 @@ def undo_after_rollout(shop):
         command is not None,
         found,
     )
-    check(
-        'that command succeeds',
-        (done := shop.ctl(*command[1].split(), '--yes')).returncode == 0,
-        done,
-    )
+    done = shop.ctl(*command[1].split(), '--yes')
+    check('that command succeeds', done.returncode == 0, done)
     shop.wait(lambda: shop.runs('big', 'good', 200))
 
 
 def revert_encrypted_secret(shop):
     shop.request('POST', '/api/v1/namespaces', {'metadata': {'name': 'shop'}})
     shop.create('secrets', 'shop', 'login', stringData={'password': 'good'})
-    good = shop.request('GET', path := f'{CORE}/secrets/login')
+    path = f'{CORE}/secrets/login'
+    good = shop.request('GET', path)
     shop.patch(path, {'stringData': {'password': 'bad'}})
     done = shop.ctl(
         'revert', 'secret/login', '-n', 'shop', '--at', good['metadata']['resourceVersion'], '--yes'
@@ -280,38 +284,8 @@ def main():
         revert_workload(shop, 'StatefulSet', 'sts', 'db', 1)
         shop.request('POST', '/api/v1/nodes', {'metadata': {'name': 'node'}})
         revert_workload(shop, 'DaemonSet', 'ds', 'agent', 1)
-        edit_and_revert(
-            shop,
-            'cm/settings',
-            f'{CORE}/configmaps/settings',
-            lambda version: {'apiVersion': 'v1', 'kind': 'ConfigMap', 'data': {'version': version}},
-            'data',
-        )
-        expect_refusal(
-            shop, 'cm/settings', f'{CORE}/configmaps/settings', {'immutable': True}, 'immutable'
-        )
-        edit_and_revert(
-            shop,
-            'svc/web',
-            f'{CORE}/services/web',
-            lambda version: {
-                'apiVersion': 'v1',
-                'kind': 'Service',
-                'spec': {
-                    'type': 'NodePort',
-                    'selector': {'version': version},
-                    'ports': [{'port': 80, 'nodePort': 30080}],
-                },
-            },
-            'spec',
-        )
-        expect_refusal(
-            shop,
-            'svc/web',
-            f'{CORE}/services/web',
-            {'spec': {'ports': [{'port': 80, 'nodePort': 30081}]}},
-            'ports',
-        )
+        revert_config_map(shop)
+        revert_service(shop)
         revert_custom_resource(shop)
         undo_after_rollout(shop)
         repair_piped_value(shop)

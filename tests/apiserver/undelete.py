@@ -50,11 +50,9 @@ class ControlPlane:
     """
 
     def __init__(self, cluster, kube_dir, encrypt):
-        self.cluster, self.kube_dir, self.work = (
-            cluster,
-            pathlib.Path(kube_dir),
-            cluster.work / 'kube',
-        )
+        self.cluster = cluster
+        self.kube_dir = pathlib.Path(kube_dir)
+        self.work = cluster.work / 'kube'
         (self.member,) = cluster.members
         self.member.start()
         cluster.wait_for_backup(self.member)
@@ -62,19 +60,12 @@ class ControlPlane:
         flags = ['--etcd-compaction-interval=0']
         if encrypt:
             key = {'name': 'key', 'secret': base64.b64encode(os.urandom(32)).decode()}
-            flags.append(
-                '--encryption-provider-config='
-                + self.write(
-                    'encryption',
-                    {
-                        'apiVersion': 'apiserver.config.k8s.io/v1',
-                        'kind': 'EncryptionConfiguration',
-                        'resources': [
-                            {'resources': ['*.*'], 'providers': [{'aescbc': {'keys': [key]}}]}
-                        ],
-                    },
-                )
-            )
+            configuration = {
+                'apiVersion': 'apiserver.config.k8s.io/v1',
+                'kind': 'EncryptionConfiguration',
+                'resources': [{'resources': ['*.*'], 'providers': [{'aescbc': {'keys': [key]}}]}],
+            }
+            flags.append('--encryption-provider-config=' + self.write('encryption', configuration))
         port = cluster.reserve_port()
         self.api = cluster.close_later(
             ApiServer(kube_dir, self.work, f'http://{self.member.address}', port, *flags)
@@ -139,37 +130,26 @@ class ControlPlane:
         return wait_until(condition, self.manager.log_tail, timeout=WAIT_S, interval=0.3)
 
     def wait_for_controllers(self, namespace):
-        """Waits until the controllers have handled the current state of each Deployment and of the
-        claim.
-        """
-        path = f'/apis/apps/v1/namespaces/{namespace}/deployments'
-        for item in self.request('GET', path)[
-            'items'
-        ]:  # This changes the generation of the Deployment and its ReplicaSet.
-            self.api.call(
-                'PATCH',
-                f'{path}/{item["metadata"]["name"]}',
-                {'spec': {'minReadySeconds': int(time.time()) % 500 + 1}},
-            )
-        self.wait(
-            lambda: all(
+        """Waits until the controllers have handled the current Deployments and the claim."""
+        apps = f'/apis/apps/v1/namespaces/{namespace}'
+        for item in self.request('GET', f'{apps}/deployments')['items']:
+            # This changes the generation of the Deployment and its ReplicaSet.
+            change = {'spec': {'minReadySeconds': int(time.time()) % 500 + 1}}
+            self.api.call('PATCH', f'{apps}/deployments/{item["metadata"]["name"]}', change)
+
+        def are_handled(resource):
+            return all(
                 item['status'].get('observedGeneration') == item['metadata']['generation']
                 and item['status'].get('replicas') == item['spec']['replicas']
-                for resource in ('deployments', 'replicasets')
-                for item in self.request('GET', f'/apis/apps/v1/namespaces/{namespace}/{resource}')[
-                    'items'
-                ]
+                for item in self.request('GET', f'{apps}/{resource}')['items']
             )
-        )
-        self.wait(
-            lambda: (
-                self.request('GET', f'/api/v1/persistentvolumes/{namespace}')['status']['phase']
-                == 'Bound'
-            )
-        )
+
+        self.wait(lambda: are_handled('deployments') and are_handled('replicasets'))
+        volume = f'/api/v1/persistentvolumes/{namespace}'
+        self.wait(lambda: self.request('GET', volume)['status']['phase'] == 'Bound')
 
     def pod_writes(self, namespace, since):
-        """Returns how many pods were created and how many were deleted after the revision `since`."""
+        """Returns the numbers of pods that were created and deleted after the revision `since`."""
         prefix, marker = f'/registry/pods/{namespace}', f'/registry/pods/{namespace}.end'
         self.member.put({marker: ''})
         self.member.call('kv/deleterange', {'key': encode(marker)})
@@ -184,9 +164,9 @@ class ControlPlane:
             for event in json.loads(line)['Events']
             if event['kv']['key'] != encode(marker)
         ]
-        return sum(event['kv'].get('version') == 1 for event in events), sum(
-            'type' in event for event in events
-        )
+        created = sum(event['kv'].get('version') == 1 for event in events)
+        deleted = sum('type' in event for event in events)
+        return created, deleted
 
     def ctl(self, *arguments):
         return run(
@@ -280,34 +260,28 @@ def lose_and_undelete(plane, name, replicas, compact=False, recreate=False):
         before |= plane.wait(lambda: len(fresh := plane.objects(name)) == 2 and fresh)
         refused = plane.undelete('--namespace', name, '--wait=0s')
         advice = re.search(r'--at\s+(\d+)', refused.stderr)
-        check(
-            f'{name}: refused without a revision',
-            refused.returncode == 1 and advice is not None,
-            refused,
-        )
+        check(f'{name}: refused without a revision', refused.returncode == 1, refused)
+        check(f'{name}: the refusal suggests a revision', advice is not None, refused)
         moment = ('--at', advice[1])
         # This run saves its plan elsewhere, so that the next run must read the backups.
         refused = plane.undelete(
             '--namespace', name, *moment, '--wait=0s', '--scratch-dir', plane.cluster.work
         )
         check(
-            f'{name}: refused while the controller manager runs',
-            refused.returncode == 1
-            and 'must be stopped' in refused.stdout
-            and len(plane.objects(name)) == 2,
-            refused,
+            f'{name}: refused while the controller manager runs', refused.returncode == 1, refused
         )
+        check(
+            f'{name}: the refusal says what to stop', 'must be stopped' in refused.stdout, refused
+        )
+        check(f'{name}: the refused run wrote no object', len(plane.objects(name)) == 2, refused)
         plane.manager.kill()
     start = state(plane.member)[0]
     if compact:
         plane.member.call('kv/compaction', {'revision': start})
     done = plane.undelete('--namespace', name, *moment)
     source = 'the backups' if compact else "the store's history"
-    check(
-        f'{name}: undeleted from {source}',
-        done.returncode == 0 and f'from {source}' in done.stdout,
-        done,
-    )
+    check(f'{name}: undelete succeeds', done.returncode == 0, done)
+    check(f'{name}: undelete reads from {source}', f'from {source}' in done.stdout, done)
     if recreate:
         plane.start_manager()
     plane.wait_for_controllers(name)
@@ -317,11 +291,9 @@ def lose_and_undelete(plane, name, replicas, compact=False, recreate=False):
         after == before,
         after.items() ^ before.items(),
     )
-    check(
-        f'{name}: no pod was ever added or deleted',
-        (writes := plane.pod_writes(name, start)) == (2 * replicas, 0),
-        writes,
-    )
+    created, deleted = plane.pod_writes(name, start)
+    check(f'{name}: no pod was ever added', created == 2 * replicas, created)
+    check(f'{name}: no pod was ever deleted', deleted == 0, deleted)
     check(
         f'{name}: the namespace is active',
         plane.request('GET', path)['status']['phase'] == 'Active',

@@ -34,6 +34,10 @@ def noisy(shape, seed):
     return [shape(minute) + noise.gauss(0, 2) + 200 * (noise.random() < 0.1) for minute in MINUTES]
 
 
+def with_leak(shape):
+    return lambda minute: shape(minute) + minute / 2
+
+
 def good_run():
     def sample(minute):
         used = {
@@ -103,10 +107,7 @@ class RuleTest(TestCase):
         for name, shape in BOUNDED.items():
             for seed in range(20):
                 self.assertFalse(verdict.grows(noisy(shape, seed), 0.02), (name, seed))
-                self.assertTrue(
-                    verdict.grows(noisy(lambda minute: shape(minute) + minute / 2, seed), 0.02),
-                    (name, seed),
-                )
+                self.assertTrue(verdict.grows(noisy(with_leak(shape), seed), 0.02), (name, seed))
 
     def test_unbounded_shapes_grow(self):
         for name, shape in UNBOUNDED.items():
@@ -117,10 +118,8 @@ class RuleTest(TestCase):
 class VerdictTest(TestCase):
     def test_a_good_run_passes_and_is_drawn(self):
         self.assertIn('all figures level off', verdict.report(good_run()))
-        self.assertEqual(
-            len(xml.dom.minidom.parseString(chart.draw(good_run())).getElementsByTagName('g')),
-            len(verdict.FIGURES) + 1,
-        )
+        panels = xml.dom.minidom.parseString(chart.draw(good_run())).getElementsByTagName('g')
+        self.assertEqual(len(panels), len(verdict.FIGURES) + 1)
 
     def test_a_leak_in_any_figure_fails_the_run(self):
         leaks = [

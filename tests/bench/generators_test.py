@@ -22,26 +22,32 @@ def dump(directory, *flags):
     data, at, records = (directory / 'dump').read_bytes(), 0, []
     while at < len(data):
         key_size, value_size = struct.unpack_from('<II', data, at)
-        at += 8 + key_size + value_size
-        records.append(
-            (data[at - value_size - key_size : at - value_size], data[at - value_size : at])
-        )
+        key_at = at + 8
+        value_at = key_at + key_size
+        at = value_at + value_size
+        records.append((data[key_at:value_at], data[value_at:at]))
     return records
 
 
 def check_values_are_repeatable_and_have_the_stated_sizes(directory):
     records = dump(directory)
-    assert records == dump(directory) and records != dump(directory, '--seed=2')
-    assert all(value.startswith(b'k8s\0') for _, value in records)
+    assert records == dump(directory), 'the same seed gives other records'
+    assert records != dump(directory, '--seed=2'), 'another seed gives the same records'
+    for key, value in records:
+        assert value.startswith(b'k8s\0'), f"{key} lacks Kubernetes' prefix"
     sizes = [len(value) for key, value in records if key.startswith(b'/registry/pods/')]
-    assert len(sizes) >= 1000 and min(sizes) < 10_000 and 20_000 < max(sizes) < 33_000, (
-        min(sizes),
-        max(sizes),
-    )
-    encrypted = b''.join(value for _, value in dump(directory, '--encrypted=1')[:200])
-    assert len(zlib.compress(encrypted)) > 0.98 * len(encrypted)
-    compressed = b''.join(value for _, value in dump(directory, '--compressed=1')[:200])
-    assert 0.7 < len(zlib.compress(compressed)) / len(compressed) < 0.8
+    assert len(sizes) >= 1000, f'there are only {len(sizes)} pods'
+    assert min(sizes) < 10_000, f'the smallest pod has {min(sizes)} bytes'
+    assert 20_000 < max(sizes) < 33_000, f'the largest pod has {max(sizes)} bytes'
+
+    def compression_ratio(flag):
+        values = b''.join(value for _, value in dump(directory, flag)[:200])
+        return len(zlib.compress(values)) / len(values)
+
+    ratio = compression_ratio('--encrypted=1')
+    assert ratio > 0.98, f'encrypted values shrink to {ratio:.1%}'
+    ratio = compression_ratio('--compressed=1')
+    assert 0.7 < ratio < 0.8, f'compressed values shrink to {ratio:.1%}'
 
 
 def run_generator(server, **flags):
@@ -52,8 +58,13 @@ def run_generator(server, **flags):
 def check_every_event_arrives(bench, binary):
     with bench.start(binary, members=3) as server:
         result = run_generator(server, nodes=1000, pods=50, history=2, seconds=1)
-    assert result['lost'] == 0 and result['compactions'] == 1 and result['reads'] > 0, result
-    assert 100 < result['writes'] < result['events'] <= 2 * result['writes'], result
+    assert result['lost'] == 0, f'requests or events were lost: {result}'
+    assert result['compactions'] == 1, f'there was not exactly one compaction: {result}'
+    assert result['reads'] > 0, f'there was no read: {result}'
+    assert result['writes'] > 100, f'there were too few writes: {result}'
+    assert result['writes'] < result['events'] <= 2 * result['writes'], (
+        f'the events do not match the writes: {result}'
+    )
 
 
 def check_a_refused_certificate_is_reported(bench, binary):
@@ -68,7 +79,8 @@ def check_a_wrong_compare_result_is_reported(bench, binary):
         run_generator(server, nodes=100, pods=2, seconds=0)
         # The second generator expects an empty store.
         result = run_generator(server, nodes=100, pods=2, seconds=0.5, preload=0)
-    assert result['wrong'] > 0 and result['lost'] > 0, result
+    assert result['wrong'] > 0, f'no wrong result was counted: {result}'
+    assert result['lost'] > 0, f'no loss was counted: {result}'
 
 
 def check_an_enduring_load_verifies_the_store(bench, binary):
@@ -76,9 +88,8 @@ def check_an_enduring_load_verifies_the_store(bench, binary):
         with bench.start(binary) as server:
             server.leader.put(unexpected)
             result = run_generator(server, nodes=1000, pods=20, history=2, seconds=0.4, endure=0.05)
-        assert result['wrong'] == len(unexpected) and bool(result['lost']) == bool(unexpected), (
-            result
-        )
+        assert result['wrong'] == len(unexpected), f'the stray keys are {unexpected}: {result}'
+        assert bool(result['lost']) == bool(unexpected), f'only a stray key is a loss: {result}'
 
 
 def check_reads_return_the_pods(bench, binary):
@@ -91,13 +102,14 @@ def check_reads_return_the_pods(bench, binary):
             )
 
         pod_bytes = read('list')['response_bytes'] / 50
-        assert 7000 < pod_bytes < 10_000, pod_bytes
-        assert round(read('paged-list', limit=7)['response_bytes'] / pod_bytes) == 50
-        assert round(read('get-listed')['response_bytes'] / pod_bytes) == 1
+        assert 7000 < pod_bytes < 10_000, f'a listed pod has {pod_bytes} bytes'
+        pods = round(read('paged-list', limit=7)['response_bytes'] / pod_bytes)
+        assert pods == 50, f'a paged list has the size of {pods} pods'
+        pods = round(read('get-listed')['response_bytes'] / pod_bytes)
+        assert pods == 1, f'a point read has the size of {pods} pods'
         replay = read('watch-catch-up', keys=5)
-        assert replay['events'] == 5 and replay['response_bytes'] > 7 * pod_bytes, (
-            replay
-        )  # The events include prev_kv.
+        assert replay['events'] == 5, f'the watch did not get 5 events: {replay}'
+        assert replay['response_bytes'] > 7 * pod_bytes, f'the events lack prev_kv: {replay}'
 
 
 def main():

@@ -5,6 +5,7 @@ with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
 """
 
 import contextlib
+import functools
 import http.client
 import json
 import os
@@ -47,9 +48,8 @@ def cpu_seconds_of(pid):
     This is the nanosecond counter of /proc/PID/task/*/schedstat, and also includes the threads that
     have ended.
     """
-    return time.clock_gettime(
-        ~pid << 3 | 2
-    )  # This is the clock that clock_getcpuclockid() returns on Linux.
+    # This is the clock that clock_getcpuclockid() returns on Linux.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def proc_number(pid, file, name):
@@ -64,9 +64,8 @@ def space_bytes_of(directory):
     total = 0
     for parent, _, names in os.walk(directory):
         for name in names:
-            with contextlib.suppress(
-                FileNotFoundError
-            ):  # A running member may have deleted the file meanwhile.
+            # A running member may have deleted the file meanwhile.
+            with contextlib.suppress(FileNotFoundError):
                 total += 512 * os.stat(os.path.join(parent, name)).st_blocks
     return total
 
@@ -93,8 +92,9 @@ class Bench:
         shutil.rmtree(self.dir)
 
     def certificates(self):
-        """Returns a directory with a CA and the certificates "server", "peer" and "client". Creates
-        them on first use.
+        """Returns a directory with a CA and the certificates "server", "peer" and "client".
+
+        Creates them on first use.
         """
         if self._certificates is None:
             harness.check_output(
@@ -183,11 +183,15 @@ class Server:
             lambda: all('"true"' in self.get(member, '/health') for member in self.members)
         )
         self.seconds_to_health = time.monotonic() - begin
-        self.leader = self.wait_until(
-            lambda: [
-                m for m in self.members if '\netcd_server_is_leader 1' in self.get(m, '/metrics')
+
+        def leaders():
+            return [
+                member
+                for member in self.members
+                if '\netcd_server_is_leader 1' in self.get(member, '/metrics')
             ]
-        )[0]
+
+        self.leader = self.wait_until(leaders)[0]
 
     def _leader_first(self):
         return sorted(self.members, key=lambda member: member is not self.leader)
@@ -212,9 +216,8 @@ class Server:
         try:
             return http_get(member.port, path, member.tls, timeout=5)[1]
         except (OSError, http.client.HTTPException) as error:
-            if (
-                isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL
-            ):  # Waiting would not help.
+            if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
+                # Waiting would not help.
                 raise AssertionError(
                     f'TLS with {member.name} failed: {error}\n{member.log_tail()}'
                 ) from error
@@ -248,12 +251,9 @@ class Server:
         for member in reversed(self._leader_first()):
             member.process.terminate()
             # WNOWAIT leaves the process a zombie, whose counters can still be read.
-            wait_until(
-                lambda: os.waitid(
-                    os.P_PID, member.process.pid, os.WEXITED | os.WNOWAIT | os.WNOHANG
-                ),
-                member.log_tail,
-            )
+            options = os.WEXITED | os.WNOWAIT | os.WNOHANG
+            has_exited = functools.partial(os.waitid, os.P_PID, member.process.pid, options)
+            wait_until(has_exited, member.log_tail)
         return self.written_bytes()
 
     def cpu_seconds(self):
@@ -323,7 +323,7 @@ class Server:
         return self.start_generator('load', {'port': self.leader.port, 'pid': pids, **options})
 
     def start_kubeload(self, **options):
-        """Like start_load(), but starts the generator of Kubernetes' load, which uses all members."""
+        """Like start_load(), but starts kubeload, which sends Kubernetes' load to all members."""
         ports = ','.join(str(member.port) for member in self._leader_first())
         return self.start_generator('kubeload', {'ports': ports, **options}, stdin=subprocess.PIPE)
 

@@ -146,7 +146,7 @@ class Fuzzer:
         return f'{executions} executions, {edges} edges'
 
     def edges_of_inputs(self):
-        """Returns a map from the content of each known input to the set of edges that it reaches."""
+        """Maps the content of each known input to the set of edges that it reaches."""
         with tempfile.TemporaryDirectory(dir=self.work) as scratch:
             control, empty = pathlib.Path(scratch, 'control'), pathlib.Path(scratch, 'merged')
             empty.mkdir()

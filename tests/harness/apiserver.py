@@ -103,7 +103,7 @@ class ApiServer(Api):
                 '--permit-address-sharing',
                 *flags,
             ],
-            env=os.environ | dict(zip(('ETCD_CA', 'ETCD_CERT', 'ETCD_KEY'), tls)),
+            env=os.environ | dict(zip(('ETCD_CA', 'ETCD_CERT', 'ETCD_KEY'), tls, strict=False)),
             stdout=subprocess.DEVNULL,
             process_group=0,
         )

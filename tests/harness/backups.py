@@ -43,11 +43,9 @@ class BackupCluster(Cluster):
 
     def __init__(self, size, encrypted=False):
         super().__init__(size)
-        self.target, self.scratch, self.key_file = (
-            self.work / 'target',
-            self.work / 'scratch',
-            self.work / 'key',
-        )
+        self.target = self.work / 'target'
+        self.scratch = self.work / 'scratch'
+        self.key_file = self.work / 'key'
         self.target.mkdir()
         self.scratch.mkdir()
         self.key_file.write_text('5e' * 32 + '\n')
@@ -80,14 +78,11 @@ class BackupCluster(Cluster):
         state.
         """
         present = state(member)
-        wait_until(
-            lambda: any(
-                metric(m, 'log_revision') >= present[0] and metric(m, 'revision')
-                for m in self.running()
-            ),
-            self.logs,
-            interval=0.05,
-        )
+
+        def has_archived(other):
+            return metric(other, 'log_revision') >= present[0] and metric(other, 'revision')
+
+        wait_until(lambda: any(map(has_archived, self.running())), self.logs, interval=0.05)
         return present
 
     def save(self, member, pairs):
@@ -143,16 +138,16 @@ class BackupCluster(Cluster):
 
         The most recently written lineage is last.
         """
-        return list(
-            dict.fromkeys(row[-1] for row in self.rows('snapshot', 'ls', '--backups', self.url))
-        )
+        rows = self.rows('snapshot', 'ls', '--backups', self.url)
+        return list(dict.fromkeys(row[-1] for row in rows))
 
     def restore_error(self, *flags):
-        """Runs a restore that must fail without creating a directory, and returns its error output."""
+        """Runs a restore that must fail without creating a directory. Returns its error output."""
         done = self.attempt(
             'restore', '--from', self.url, '--data-dir', self.work / 'refused', *flags
         )
-        assert done.returncode == 1 and not (self.work / 'refused').exists(), done
+        assert done.returncode == 1, f'the restore did not exit with status 1: {done}'
+        assert not (self.work / 'refused').exists(), f'the restore left a directory: {done}'
         return done.stderr
 
     @contextlib.contextmanager

@@ -83,30 +83,10 @@ def self_signed_certificate(directory, name, subject=None, days=30, dns_names=()
     Returns the path of one PEM file with the certificate and its key.
     """
     path = directory / f'{name}.pem'
-    path.write_bytes(
-        subprocess.run(
-            [
-                'openssl',
-                'req',
-                '-x509',
-                '-newkey',
-                'ec',
-                '-pkeyopt',
-                'ec_paramgen_curve:P-256',
-                '-nodes',
-                '-keyout',
-                '-',
-                '-days',
-                str(days),
-                '-subj',
-                subject or f'/CN={name}',
-                '-addext',
-                ',DNS:'.join(['subjectAltName=IP:127.0.0.1', *dns_names]),
-            ],
-            check=True,
-            capture_output=True,
-        ).stdout
-    )
+    command = ['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256']
+    command += ['-nodes', '-keyout', '-', '-days', str(days), '-subj', subject or f'/CN={name}']
+    command += ['-addext', ',DNS:'.join(['subjectAltName=IP:127.0.0.1', *dns_names])]
+    path.write_bytes(subprocess.run(command, check=True, capture_output=True).stdout)
     if age_days:  # Before OpenSSL 3.4, only `openssl ca` can backdate a certificate.
         (directory / 'index').write_text('')
         (directory / 'ca.cnf').write_text(
@@ -115,41 +95,13 @@ def self_signed_certificate(directory, name, subject=None, days=30, dns_names=()
             + ',DNS:'.join(['IP:127.0.0.1', *dns_names])
         )
         start = time.strftime('%y%m%d%H%M%SZ', time.gmtime(time.time() - age_days * 86400))
-        path.write_bytes(
-            path.read_bytes().partition(b'-----BEGIN CERT')[0]
-            + subprocess.run(
-                [
-                    'openssl',
-                    'ca',
-                    '-batch',
-                    '-notext',
-                    '-config',
-                    'ca.cnf',
-                    '-name',
-                    'own',
-                    '-extensions',
-                    'ext',
-                    '-md',
-                    'sha256',
-                    '-rand_serial',
-                    '-outdir',
-                    '.',
-                    '-ss_cert',
-                    path,
-                    '-cert',
-                    path,
-                    '-keyfile',
-                    path,
-                    '-startdate',
-                    start,
-                    '-days',
-                    str(days),
-                ],
-                cwd=directory,
-                check=True,
-                capture_output=True,
-            ).stdout
-        )
+        key = path.read_bytes().partition(b'-----BEGIN CERT')[0]
+        command = ['openssl', 'ca', '-batch', '-notext', '-config', 'ca.cnf', '-name', 'own']
+        command += ['-extensions', 'ext', '-md', 'sha256', '-rand_serial', '-outdir', '.']
+        command += ['-ss_cert', path, '-cert', path, '-keyfile', path]
+        command += ['-startdate', start, '-days', str(days)]
+        backdated = subprocess.run(command, cwd=directory, check=True, capture_output=True).stdout
+        path.write_bytes(key + backdated)
     return path
 
 
@@ -231,10 +183,11 @@ class Member(Process):
         """Expects the member to exit with status 1, and returns the error of its last fatal log
         line.
         """
-        assert not self.wait_ready() and self.process.returncode == 1, self.log()
-        return json.loads([line for line in self.log().splitlines() if '"fatal"' in line][-1])[
-            'error'
-        ]
+        assert not self.wait_ready(), f'{self.name} serves clients:\n{self.log()}'
+        status = self.process.returncode
+        assert status == 1, f'{self.name} exited with status {status}:\n{self.log()}'
+        fatal_lines = [line for line in self.log().splitlines() if '"fatal"' in line]
+        return json.loads(fatal_lines[-1])['error']
 
     def startup_error(self, *flags):
         """Launches the member, expects startup to fail, and returns the error."""
@@ -273,7 +226,8 @@ class Member(Process):
         standard error.
         """
         done = self.try_ctl(*arguments, **options)
-        assert done.returncode != 0 and not done.stdout, done
+        assert done.returncode != 0, f'mainstayctl succeeded: {done}'
+        assert not done.stdout, f'mainstayctl printed output although it failed: {done}'
         return done.stderr
 
     def spawn_ctl(self, *arguments, **options):
@@ -391,11 +345,8 @@ class Member(Process):
     def log_in(self, password='secret'):
         """Authenticates as root and returns the token. Later gateway requests carry the token."""
         self.headers = {}
-        self.headers = {
-            'Authorization': self.call('auth/authenticate', {'name': 'root', 'password': password})[
-                'token'
-            ]
-        }
+        response = self.call('auth/authenticate', {'name': 'root', 'password': password})
+        self.headers = {'Authorization': response['token']}
         return self.headers['Authorization']
 
 

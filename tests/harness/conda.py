@@ -24,20 +24,9 @@ def install(name, packages, programs):
                 f'{name} is missing; put micromamba in the PATH, '
                 f'or copy {", ".join(programs)} to {prefix}/bin'
             )
-        prepare(
-            f'installing {name}',
-            lambda: run_or_exit(
-                'micromamba',
-                'create',
-                '--yes',
-                '--prefix',
-                prefix,
-                '--override-channels',
-                '--channel',
-                'conda-forge',
-                *packages,
-            ),
-        )
+        command = ['micromamba', 'create', '--yes', '--prefix', prefix]
+        command += ['--override-channels', '--channel', 'conda-forge', *packages]
+        prepare(f'installing {name}', lambda: run_or_exit(*command))
         if missing := [program for program in programs if not (prefix / 'bin' / program).exists()]:
             cannot_run(
                 f'the packages {" ".join(packages)} lack {", ".join(missing)}; '

@@ -1,4 +1,4 @@
-"""Runs `mainstayctl console`, and drives a headless Chromium through the Chrome DevTools Protocol."""
+"""Runs `mainstayctl console`, and drives a headless Chromium through the DevTools Protocol."""
 
 import itertools
 import json
@@ -94,9 +94,9 @@ class Browser:
 
         Returns the result.
         """
-        request = {'id': next(self._ids), 'method': method, 'params': parameters} | (
-            {'sessionId': session} if session else {}
-        )
+        request = {'id': next(self._ids), 'method': method, 'params': parameters}
+        if session:
+            request['sessionId'] = session
         self._process.stdin.write(json.dumps(request).encode() + b'\0')
         while (message := self._read_message()).get('id') != request['id']:
             self.events.append(message)
@@ -109,12 +109,10 @@ class Tab:
 
     def __init__(self, browser, url, width=1280, height=900):
         self._browser = browser
-        self._target = browser.command('Target.createTarget', url='about:blank', newWindow=True)[
-            'targetId'
-        ]
-        self._session = browser.command(
-            'Target.attachToTarget', targetId=self._target, flatten=True
-        )['sessionId']
+        created = browser.command('Target.createTarget', url='about:blank', newWindow=True)
+        self._target = created['targetId']
+        attached = browser.command('Target.attachToTarget', targetId=self._target, flatten=True)
+        self._session = attached['sessionId']
         for domain in ('Log', 'Network', 'Runtime'):
             self.command(f'{domain}.enable')
         self.command(
@@ -154,8 +152,11 @@ class Tab:
 
     def text(self, selector='body'):
         """Returns the visible text of the elements that match a CSS selector."""
-        return self.evaluate(f"""[...document.querySelectorAll({json.dumps(selector)})]
-                                 .filter(e => e.checkVisibility()).map(e => e.innerText).join("\\n")""")
+        return self.evaluate(
+            f"""[...document.querySelectorAll({json.dumps(selector)})]
+                                 .filter(e => e.checkVisibility())"""
+            """.map(e => e.innerText).join("\\n")"""
+        )
 
     def wait_for_text(self, pattern, selector='body'):
         """Waits until text(selector) contains the regular expression `pattern`, and returns the
@@ -168,11 +169,15 @@ class Tab:
         )
 
     def click(self, selector, text=''):
-        """Waits for a visible element that matches `selector` and contains `text`, and clicks it."""
+        """Clicks a visible element that matches `selector` and contains `text`, once it exists."""
+        script = (
+            f"""[...document.querySelectorAll({json.dumps(selector)})]
+            .find(e => e.checkVisibility() && e.textContent.includes({json.dumps(text)}))"""
+            """?.dispatchEvent(
+                new MouseEvent("click", {bubbles: true, cancelable: true})) !== undefined"""
+        )
         wait_until(
-            lambda: self.evaluate(f"""[...document.querySelectorAll({json.dumps(selector)})]
-            .find(e => e.checkVisibility() && e.textContent.includes({json.dumps(text)}))?.dispatchEvent(
-                new MouseEvent("click", {{bubbles: true, cancelable: true}})) !== undefined"""),
+            lambda: self.evaluate(script),
             lambda: f'{selector} with {text!r} in {self.text()}',
             interval=0.05,
         )

@@ -10,9 +10,8 @@ _SHELL_BLOCK = r'^ *```(?:sh|bash)\n(.*?)^ *```'
 
 def shell_commands(markdown):
     """Returns the content of all `sh` and `bash` code blocks as one script."""
-    return ''.join(
-        map(textwrap.dedent, re.findall(_SHELL_BLOCK, markdown, re.MULTILINE | re.DOTALL))
-    )
+    blocks = re.findall(_SHELL_BLOCK, markdown, re.MULTILINE | re.DOTALL)
+    return ''.join(map(textwrap.dedent, blocks))
 
 
 def marked_commands(directory, name):
@@ -42,9 +41,5 @@ def section_blocks(page, heading, language='sh'):
     assert len(matching) == 1, (
         f'docs/{page} has {len(matching)} sections with the heading "{heading}"'
     )
-    return list(
-        map(
-            textwrap.dedent,
-            re.findall(rf'^ *```{language}\n(.*?)^ *```', matching[0], re.MULTILINE | re.DOTALL),
-        )
-    )
+    blocks = re.findall(rf'^ *```{language}\n(.*?)^ *```', matching[0], re.MULTILINE | re.DOTALL)
+    return list(map(textwrap.dedent, blocks))

@@ -23,8 +23,9 @@ class Failpoints:
         member.environment['GOFAIL_HTTP'] = f'127.0.0.1:{self.port}'
 
     def launch(self, settings):
-        """Launches the member with `settings`, such as 'raftBeforeSave=panic'. Later launches do
-        not have them.
+        """Launches the member with `settings`, such as 'raftBeforeSave=panic'.
+
+        Later launches do not have them.
         """
         self.member.environment['GOFAIL_FAILPOINTS'] = settings
         self.member.launch()

@@ -15,21 +15,16 @@ def frame(kind, flags, stream, payload=b''):
     )
 
 
-HANDSHAKE = PREFACE + frame(
-    SETTINGS, 0, 0
-)  # The first bytes of a client that keeps the default settings.
+# The first bytes of a client that keeps the default settings.
+HANDSHAKE = PREFACE + frame(SETTINGS, 0, 0)
 
 
 def read_frame(file):
     """Reads one frame. Returns its type, flags, stream ID and payload."""
     head = file.read(9)
     assert len(head) == 9, 'the server closed the connection'
-    return (
-        head[3],
-        head[4],
-        int.from_bytes(head[5:], 'big'),
-        file.read(int.from_bytes(head[:3], 'big')),
-    )
+    size, kind, flags, stream = head[:3], head[3], head[4], head[5:]
+    return kind, flags, int.from_bytes(stream, 'big'), file.read(int.from_bytes(size, 'big'))
 
 
 class HeaderDecoder:
@@ -44,7 +39,8 @@ class HeaderDecoder:
 
     def __init__(self):
         self._library, self._state = ctypes.CDLL('libnghttp2.so.14'), ctypes.c_void_p()
-        assert self._library.nghttp2_hd_inflate_new(ctypes.byref(self._state)) == 0
+        status = self._library.nghttp2_hd_inflate_new(ctypes.byref(self._state))
+        assert status == 0, f'nghttp2 cannot create a decoder: error {status}'
 
     def close(self):
         self._library.nghttp2_hd_inflate_del(self._state)
@@ -72,10 +68,8 @@ class HeaderDecoder:
 
 def _hpack_string(text):
     size = len(text)
-    return (
-        bytes([size] if size < 127 else [127, (size - 127) & 127 | 128, (size - 127) >> 7])
-        + text.encode()
-    )
+    prefix = [size] if size < 127 else [127, (size - 127) & 127 | 128, (size - 127) >> 7]
+    return bytes(prefix) + text.encode()
 
 
 def _headers(stream, flags, fields):
@@ -104,9 +98,8 @@ def grpc_call(stream, path, request, **metadata):
 
     `request` is a serialized message that fits into one frame.
     """
-    return grpc_headers(stream, path, **metadata) + frame(
-        DATA, END_STREAM, stream, len(request).to_bytes(5, 'big') + request
-    )
+    message = len(request).to_bytes(5, 'big') + request
+    return grpc_headers(stream, path, **metadata) + frame(DATA, END_STREAM, stream, message)
 
 
 def grpc_response(stream, code):

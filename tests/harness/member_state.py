@@ -36,9 +36,8 @@ def write_history(member, *flags):
         member.log,
     )
     learner = {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
-    member.call(
-        'cluster/member/remove', {'ID': member.call('cluster/member/add', learner)['member']['ID']}
-    )
+    removed = member.call('cluster/member/add', learner)['member']['ID']
+    member.call('cluster/member/remove', {'ID': removed})
     for turn in range(3):
         member.put({f'key{i}': f'value{turn}' for i in range(4)})
     member.call('kv/compaction', {'revision': 7, 'physical': True})
@@ -48,16 +47,15 @@ def write_history(member, *flags):
     member.call('auth/user/add', {'name': 'root', 'password': 'secret'})
     member.call('auth/user/grant', {'user': 'root', 'role': 'root'})
     member.call('lease/grant', {'ID': LEASE, 'TTL': 100000})
-    learner = member.call('cluster/member/add', {**learner, 'peerURLs': ['http://127.0.0.1:2']})[
-        'member'
-    ]['ID']
+    added = member.call('cluster/member/add', {**learner, 'peerURLs': ['http://127.0.0.1:2']})
+    learner_id = added['member']['ID']
     member.call('auth/enable', {})
     member.restart(LAZY_DATABASE, *flags)
     member.log_in()
     member.call('kv/put', {'key': encode('leased'), 'value': encode('x'), 'lease': LEASE})
     member.put({'key0': 'only in the log', 'large': 'v' * 5000})
     member.call(
-        'maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': learner}
+        'maintenance/alarm', {'action': 'ACTIVATE', 'alarm': 'NOSPACE', 'memberID': learner_id}
     )
 
 
@@ -91,13 +89,11 @@ def hashes(member, last):
 
 def membership(member):
     response = member.call('cluster/member/list', {})
-    return [
-        response['header']['cluster_id'],
-        response['header']['member_id'],
-        sorted(
-            [m['ID'], m.get('name'), m['peerURLs'], m.get('isLearner')] for m in response['members']
-        ),
+    members = [
+        [each['ID'], each.get('name'), each['peerURLs'], each.get('isLearner')]
+        for each in response['members']
     ]
+    return [response['header']['cluster_id'], response['header']['member_id'], sorted(members)]
 
 
 def describe(member):
@@ -124,11 +120,11 @@ def files(directory):
     """Maps each path below the directory to the SHA-256 of its content, or to False for a
     subdirectory.
     """
-    return {
-        os.path.relpath(path, directory): path.is_file()
-        and hashlib.sha256(path.read_bytes()).hexdigest()
-        for path in directory.rglob('*')
-    }
+
+    def digest(path):
+        return path.is_file() and hashlib.sha256(path.read_bytes()).hexdigest()
+
+    return {os.path.relpath(path, directory): digest(path) for path in directory.rglob('*')}
 
 
 def crc32c_update(register, data):

@@ -8,7 +8,8 @@ import subprocess
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]  # The root of the repository.
-TIMEOUT_S = 60  # The default limit of every wait. It is generous because test machines are often overloaded.
+# The default limit of every wait. It is generous because test machines are often overloaded.
+TIMEOUT_S = 60
 # A command prefix that makes root obey file permissions, so that tests can provoke "Permission
 # denied" as any user.
 UNPRIVILEGED = (
@@ -85,7 +86,7 @@ class Process:
         return self.process is not None and self.process.poll() is None
 
     def pause(self):
-        """Freezes the process, and returns once all of its threads have stopped or it has exited."""
+        """Freezes the process, and returns once all its threads have stopped or it has exited."""
         self.process.send_signal(signal.SIGSTOP)
         if self.process.returncode is None:
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -146,5 +147,5 @@ class Process:
         ]
 
     def wait_for_entry(self, message, matches=lambda entry: True):
-        """Waits for a JSON log line with this message for which `matches` is true, and returns it."""
+        """Waits for a JSON log line with this message for which `matches` is true. Returns it."""
         return wait_until(lambda: next(filter(matches, self.log_entries(message)), None), self.log)

@@ -108,12 +108,8 @@ def run_step(step, log_path, limit_s, interrupted=None):
     }
     command, deadline = list(map(str, step.command)), time.monotonic() + limit_s
     with open(log_path, 'w') as log:
-        print(
-            '$',
-            shlex.join([*(f'{name}={value}' for name, value in step.env.items()), *command]),
-            file=log,
-            flush=True,
-        )
+        settings = [f'{name}={value}' for name, value in step.env.items()]
+        print('$', shlex.join([*settings, *command]), file=log, flush=True)
         process = subprocess.Popen(
             command,
             cwd=step.directory,
@@ -133,10 +129,10 @@ def run_step(step, log_path, limit_s, interrupted=None):
         failure = f'did not finish within {limit_s} s'
     elif status != 0:
         failure = f'exit status {status}'
+    elif SKIPPED.search(log_path.read_text(errors='replace')):
+        failure = 'a test was skipped'
     else:
-        failure = (
-            'a test was skipped' if SKIPPED.search(log_path.read_text(errors='replace')) else None
-        )
+        failure = None
     if failure is None or interrupted.is_set():
         shutil.rmtree(work)
     with contextlib.suppress(OSError):

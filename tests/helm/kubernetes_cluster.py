@@ -50,8 +50,9 @@ def _configuration(node):
 
 
 def _volumes(work):
-    """Yields enough volumes for all stages, and the claim "backups". Every node can mount every
-    volume.
+    """Yields enough volumes for all stages, and the claim "backups".
+
+    Every node can mount every volume.
     """
     anywhere = {
         'required': {
@@ -121,10 +122,9 @@ def create(work, log, image, etcd, helm_version):
         first.sh(f'kubectl label node {node.name} topology.kubernetes.io/zone=zone{node.number}')
     first.sh('kubectl label namespace default pod-security.kubernetes.io/enforce=restricted')
     first.sh('kubectl create -f -', yaml.safe_dump_all(_volumes(work)))
-    eventually(
-        lambda: first.sh(
-            'kubectl wait --for condition=Ready node --all; '
-            'getent hosts kubernetes.default.svc.cluster.local'
-        )
+    wait_for_dns = (
+        'kubectl wait --for condition=Ready node --all; '
+        'getent hosts kubernetes.default.svc.cluster.local'
     )
+    eventually(lambda: first.sh(wait_for_dns))
     return first

@@ -9,14 +9,28 @@ from tests.helm.kubernetes_cluster import CHART
 from tests.helm.release import Release
 from tests.kubeadm.nodes import Node, eventually, require
 
-INSTALL, OPERATE, BITNAMI = (
-    f'kubernetes/helm{suffix}.md' for suffix in ('', '-operations', '-bitnami')
-)
+INSTALL = 'kubernetes/helm.md'
+OPERATE = 'kubernetes/helm-operations.md'
+BITNAMI = 'kubernetes/helm-bitnami.md'
 BACKUPS = 'file:///backups'
 
 
 def _pod_ids(store):
     return {pod['metadata']['uid'] for pod in store.list_pods()}
+
+
+def _check_members(store, expected):
+    """Runs store.check(), and asserts that the members have the `expected` IDs."""
+    found = store.check()
+    assert found == expected, f'the member IDs have changed from {expected} to {found}'
+
+
+def _assert_contains(output, text):
+    assert text in output, f'"{text}" is missing from:\n{output}'
+
+
+def _wait_for_output(store, command, text, problem):
+    eventually(lambda: require(text in store.sh(command), problem))
 
 
 def install(store):
@@ -29,38 +43,36 @@ def install(store):
     store.sh(*section_blocks(INSTALL, 'Install'))
     store.start_writer('store-mainstay-root', 'store-mainstay-client-tls')
     store.check()
-    assert len({pod['spec']['nodeName'] for pod in store.list_pods()}) == 2, (
-        'the pods are in one zone'
-    )
+    nodes = {pod['spec']['nodeName'] for pod in store.list_pods()}
+    assert len(nodes) == 2, 'the pods are in one zone'
 
 
 def access(store):
     """Checks what a client's certificate and a pod's service account cannot do."""
-    host, certificate = (
-        'store-mainstay-0.store-mainstay-headless.default.svc.cluster.local',
-        '--cert store/tls.crt --key store/tls.key',
-    )
+    host = 'store-mainstay-0.store-mainstay-headless.default.svc.cluster.local'
+    certificate = '--cert store/tls.crt --key store/tls.key'
 
     def curl(arguments):
         return store.sh(f'curl -sS --max-time 60 --cacert store/ca.crt {arguments} 2>&1 || true')
 
-    assert 'etcdserver' in curl(f'{certificate} https://{host}:2379/version')
-    assert 'etcdserver' not in curl(f'https://{host}:2379/version')
-    assert 'etcdserver' not in curl(f'{certificate} https://{host}:2380/version')
-    eventually(
-        lambda: require(
-            'none of the allowed names' in store.sh('kubectl logs store-mainstay-0'),
-            'no peer was rejected',
-        )
+    _assert_contains(curl(f'{certificate} https://{host}:2379/version'), 'etcdserver')
+    assert 'etcdserver' not in curl(f'https://{host}:2379/version'), (
+        'the client port serves a client without a certificate'
     )
-    assert 'user name is empty' in curl(
-        f"""{certificate} https://{host}:2379/v3/kv/range -d '{{"key": "YQ=="}}' """
+    assert 'etcdserver' not in curl(f'{certificate} https://{host}:2380/version'), (
+        "the peer port accepts a client's certificate"
     )
-    assert 'etcd_server_has_leader 1' in curl(f'http://{host}:2381/metrics')
-    assert 'forbidden' in store.sh(
-        'kubectl --as system:serviceaccount:default:store-mainstay create configmap '
-        'other 2>&1 || true'
+    _wait_for_output(
+        store, 'kubectl logs store-mainstay-0', 'none of the allowed names', 'no peer was rejected'
     )
+    read = curl(f"""{certificate} https://{host}:2379/v3/kv/range -d '{{"key": "YQ=="}}' """)
+    _assert_contains(read, 'user name is empty')
+    _assert_contains(curl(f'http://{host}:2381/metrics'), 'etcd_server_has_leader 1')
+    refusal = store.sh(
+        'kubectl --as system:serviceaccount:default:store-mainstay create configmap other '
+        '2>&1 || true'
+    )
+    _assert_contains(refusal, 'forbidden')
 
 
 def scale(store):
@@ -83,12 +95,14 @@ def upgrade(store):
     """
     members, pods = store.check(), _pod_ids(store)
     store.upgrade('--set image.tag=next')
-    assert store.check() == members and not _pod_ids(store) & pods
+    _check_members(store, members)
+    assert not _pod_ids(store) & pods, 'the upgrade has not replaced every pod'
     store.sh('helm rollback store --wait --timeout 15m')
-    assert 'peer URLs cannot change' in store.sh(
+    refusal = store.sh(
         f'helm upgrade store {CHART} -f values.yaml --set tls.peers=false 2>&1 || true'
     )
-    assert store.check() == members
+    _assert_contains(refusal, 'peer URLs cannot change')
+    _check_members(store, members)
 
 
 def credentials(store):
@@ -103,15 +117,9 @@ def credentials(store):
     (store.files / 'password').write_text('changed')
     store.sh(*section_blocks(OPERATE, 'Renew the certificates'))
     store.check()
-    assert (
-        len(
-            {
-                store.get(f'secret store-mainstay-peer-tls{suffix}')['data']['tls.crt']
-                for suffix in ('', '-1')
-            }
-        )
-        == 2
-    )
+    original = store.get('secret store-mainstay-peer-tls')['data']['tls.crt']
+    renewed = store.get('secret store-mainstay-peer-tls-1')['data']['tls.crt']
+    assert renewed != original, 'the peer certificate was not renewed'
     store.sh('helm rollback store --wait --timeout 15m')
     for replicas in (1, 3):
         store.scale(replicas)
@@ -122,18 +130,18 @@ def lost_volume(store):
     """Deletes the volume of pod 0: first while the others serve, and then while they are down."""
     members = store.check()
     store.sh(*section_blocks(OPERATE, 'Replace a volume'))
-    assert store.check() == members
+    _check_members(store, members)
     store.scale(0)
     store.sh('kubectl delete pvc data-store-mainstay-0')
     store.scale(1)
-    eventually(
-        lambda: require(
-            'no new cluster is created' in store.sh('kubectl describe pod store-mainstay-0'),
-            'pod 0 does not wait',
-        )
+    _wait_for_output(
+        store,
+        'kubectl describe pod store-mainstay-0',
+        'no new cluster is created',
+        'pod 0 does not wait',
     )
     store.scale(3)
-    assert store.check() == members
+    _check_members(store, members)
 
 
 def _freeze_member(store, ordinal):
@@ -187,19 +195,17 @@ def restore(store):
     store.stop_writer()
     time = datetime.datetime.now(datetime.timezone.utc).isoformat()
     late = store.ctl(0, 'put too-late value')['header']['revision']
-    eventually(
-        lambda: store.sh(
-            f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --at {late}'
-        )
-    )
+    read_backups = f'kubectl exec store-mainstay-0 -- mainstayutl snapshot get too-late --at {late}'
+    eventually(lambda: store.sh(read_backups))
     store.sh(f'URL={BACKUPS} TIME={time}\n' + section_blocks(OPERATE, 'Restore from backups')[0])
     store.cluster_id = None
     store.start_writer()
     members = store.check()
     response = store.ctl(0, 'get too-late')
-    assert 'kvs' not in response and response['header']['revision'] > late + 10**6, response
+    assert 'kvs' not in response, f'a write from after the chosen time was restored: {response}'
+    assert response['header']['revision'] > late + 10**6, f'the revision was not bumped: {response}'
     store.sh(*section_blocks(OPERATE, 'Replace a volume'))
-    assert store.check() == members
+    _check_members(store, members)
     eventually(lambda: store.ctl(0, 'backup now'))
 
 
@@ -212,7 +218,10 @@ def copy(store):
         f'helm template {arguments} --dry-run=server -s templates/secrets.yaml | '
         'kubectl create -f -'
     )
-    render = f'helm template {arguments},auth.existingSecret=copy-mainstay-root,tls.source=secret,backup.to=,restore.from={BACKUPS}'
+    render = (
+        f'helm template {arguments},auth.existingSecret=copy-mainstay-root,tls.source=secret,'
+        f'backup.to=,restore.from={BACKUPS}'
+    )
     render += ''.join(
         f',tls.{role}Secret=copy-mainstay-{role}-tls' for role in ('peer', 'server', 'admin')
     )
@@ -252,10 +261,10 @@ def bitnami(store):
     )
     old.sh(*section_blocks(BITNAMI, '3. Upgrade'))
     members = {int(member['ID']) for member in before['members']}
-    assert old.check() == members
-    assert 'took over the data directory of etcd' in old.sh('kubectl logs old-etcd-0')
+    _check_members(old, members)
+    _assert_contains(old.sh('kubectl logs old-etcd-0'), 'took over the data directory of etcd')
     old.sh(section_blocks(OPERATE, 'Replace a volume')[0].replace(store.pods, old.pods))
-    assert old.check() == members
+    _check_members(old, members)
 
 
 STAGES = {

@@ -54,11 +54,9 @@ def main():
     names = [name for name in STAGES if name in ('install', *(args.stages or STAGES))]
     with claim_nodes(WORK):
         image = find_or_build_package(args.package) / 'image'
-        etcd = (
-            prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
-            if 'bitnami' in names
-            else None
-        )
+        etcd = None
+        if 'bitnami' in names:
+            etcd = prepare('building etcd', lambda: golang.build_other_etcd('3.5')) / 'etcd'
         shutil.rmtree(LOGS, ignore_errors=True)
         LOGS.mkdir()
         try:

@@ -1,10 +1,17 @@
 """Controls one Helm release and its writing client, and checks the members."""
 
 import base64
+import functools
 import json
 
 from tests.helm.kubernetes_cluster import CHART
 from tests.kubeadm.nodes import eventually, require
+
+
+def _as_write(kv):
+    """Returns a key-value from mainstayctl's JSON in the form of Release.acknowledged()."""
+    key, value = base64.b64decode(kv['key']).decode(), base64.b64decode(kv['value']).decode()
+    return key, value, str(kv['mod_revision'])
 
 
 class Release:
@@ -81,29 +88,21 @@ class Release:
             self.sh(f'kubectl rollout status statefulset {self.pods} --timeout 30s')
             require(len(self.list_pods()) == replicas, 'surplus pods still run')
             members = self.ctl(0, 'member list')['members']
-            require(
-                sorted(m.get('name', '') for m in members) == names
-                and not any(m.get('isLearner') for m in members),
-                members,
-            )
+            listed = sorted(member.get('name', '') for member in members)
+            require(listed == names, f'the members are not {names}: {members}')
+            learners = [member for member in members if member.get('isLearner')]
+            require(not learners, f'these members are still learners: {learners}')
             return {member['ID'] for member in members}
 
         ids = eventually(settled)
         self.await_writes()
         expected = self.acknowledged()
         for ordinal, name in enumerate(names):
-            response = eventually(lambda: self.ctl(ordinal, 'get /written/ --prefix'))
+            response = eventually(functools.partial(self.ctl, ordinal, 'get /written/ --prefix'))
             self.cluster_id = self.cluster_id or response['header']['cluster_id']
             assert response['header']['cluster_id'] == self.cluster_id, (
                 f'{name} is in a second cluster'
             )
-            lost = expected - {
-                (
-                    base64.b64decode(kv['key']).decode(),
-                    base64.b64decode(kv['value']).decode(),
-                    str(kv['mod_revision']),
-                )
-                for kv in response.get('kvs', [])
-            }
+            lost = expected - set(map(_as_write, response.get('kvs', [])))
             assert not lost, f'{name} lacks {len(lost)} acknowledged writes, such as {min(lost)}'
         return ids

@@ -59,19 +59,12 @@ class Helm3Test(unittest.TestCase):
         helpers.write_text(helpers.read_text().replace('if not (lookup', 'if (lookup'))
 
     def helm(self, values, *command):
+        arguments = [*command, self.chart, '--kube-version=1.34.0', '-n', 'ns', '-f', '-']
+        values = {'image': {'repository': 'r'}, 'fullnameOverride': 's'} | values
         return subprocess.run(
-            [
-                helm(self.version),
-                *command,
-                self.chart,
-                '--kube-version=1.34.0',
-                '-n',
-                'ns',
-                '-f',
-                '-',
-            ],
+            [helm(self.version), *arguments],
             text=True,
-            input=json.dumps({'image': {'repository': 'r'}, 'fullnameOverride': 's'} | values),
+            input=json.dumps(values),
             capture_output=True,
         )
 
@@ -120,14 +113,10 @@ class Helm3Test(unittest.TestCase):
     def test_upgrades_that_would_stall_are_refused(self):
         installed = self.render({})
         # From here on, `lookup` reads the installed objects from the values.
+        lookup = r'lookup \S+ "(\w+)" \S+ (\$\w+)'
+        replacement = r'get $.Values.global (print "\1/" \2)'
         for file in self.chart.glob('templates/*.yaml'):
-            file.write_text(
-                re.sub(
-                    r'lookup \S+ "(\w+)" \S+ (\$\w+)',
-                    r'get $.Values.global (print "\1/" \2)',
-                    file.read_text(),
-                )
-            )
+            file.write_text(re.sub(lookup, replacement, file.read_text()))
         self.render({'replicas': 1, 'global': installed})
         for values, error in (
             ({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'),
@@ -142,22 +131,17 @@ class Helm3Test(unittest.TestCase):
             ({'clients': [], 'metrics': other}, [([2381], other)]),
         ):
             policy = self.render({'allowFrom': allowed})['NetworkPolicy/s']['spec']
-            self.assertEqual(
-                [
-                    ([one['port'] for one in rule['ports']], rule['from'])
-                    for rule in policy['ingress']
-                ],
-                expected + [([2379, 2380], [{'podSelector': policy['podSelector']}])],
-            )
+            admitted = [
+                ([port['port'] for port in rule['ports']], rule['from'])
+                for rule in policy['ingress']
+            ]
+            members = ([2379, 2380], [{'podSelector': policy['podSelector']}])
+            self.assertEqual(admitted, [*expected, members])
 
     def test_neither_of_two_members_can_be_evicted(self):
         for replicas, evictions in ((2, 0), (3, 1)):
-            self.assertEqual(
-                self.render({'replicas': replicas})['PodDisruptionBudget/s']['spec'][
-                    'maxUnavailable'
-                ],
-                evictions,
-            )
+            budget = self.render({'replicas': replicas})['PodDisruptionBudget/s']
+            self.assertEqual(budget['spec']['maxUnavailable'], evictions)
 
     def test_without_a_cluster_the_output_is_repeatable_or_refused(self):
         self.chart = ROOT / CHART

@@ -24,29 +24,24 @@ def main(name, directory):
         tls.load_cert_chain(directory / 'tls.crt', directory / 'tls.key')
 
     def call(pod, path, body, headers):
-        url = f'{"https" if tls else "http"}://{name}-{pod}.{name}-headless.default.svc.cluster.local:2379/v3/{path}'
-        with urllib.request.urlopen(
-            urllib.request.Request(url, json.dumps(body).encode(), headers), timeout=3, context=tls
-        ) as response:
+        host = f'{name}-{pod}.{name}-headless.default.svc.cluster.local'
+        url = f'{"https" if tls else "http"}://{host}:2379/v3/{path}'
+        request = urllib.request.Request(url, json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, timeout=3, context=tls) as response:
             return json.load(response)
 
     tokens = {}
     while not (directory / 'stop').exists():
-        pod, pair = (
-            random.randrange(5),
-            {'key': f'/written/{uuid.uuid4().hex}', 'value': uuid.uuid4().hex},
-        )
+        pod = random.randrange(5)
+        pair = {'key': f'/written/{uuid.uuid4().hex}', 'value': uuid.uuid4().hex}
         login = {'name': 'root', 'password': (directory / 'password').read_text()}
         try:
             token = tokens.pop(pod, None) or call(pod, 'auth/authenticate', login, {})['token']
             request = {
                 field: base64.b64encode(text.encode()).decode() for field, text in pair.items()
             }
-            print(
-                *pair.values(),
-                call(pod, 'kv/put', request, {'Authorization': token})['header']['revision'],
-                flush=True,
-            )
+            response = call(pod, 'kv/put', request, {'Authorization': token})
+            print(*pair.values(), response['header']['revision'], flush=True)
             tokens[pod] = token
         except (OSError, http.client.HTTPException) as error:
             print(time.strftime('%T'), f'pod {pod}: {error}', file=sys.stderr)

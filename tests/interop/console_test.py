@@ -1,5 +1,6 @@
-"""Tests the page of `mainstayctl console` in headless Chromium, against real members. tools/dev
-interop runs it.
+"""Tests the page of `mainstayctl console` in headless Chromium, against real members.
+
+tools/dev interop runs it.
 
 The environment variable MAINSTAY_ETCD names an etcd binary.
 tests/integration/operator/console_test.py tests the HTTP server.
@@ -68,14 +69,9 @@ class ConsolePageTest(FastTestCase):
         self.assertEqual(tab.events('Runtime.exceptionThrown'), [])
         # The network's entries report error responses, which some tests provoke. Violations of the
         # policy have another source.
-        self.assertEqual(
-            [
-                event
-                for event in tab.events('Log.entryAdded')
-                if event['entry']['level'] == 'error' and event['entry']['source'] != 'network'
-            ],
-            [],
-        )
+        entries = [event['entry'] for event in tab.events('Log.entryAdded')]
+        errors = [entry for entry in entries if entry['level'] == 'error']
+        self.assertEqual([error for error in errors if error['source'] != 'network'], [])
         urls = [event['request']['url'] for event in tab.events('Network.requestWillBeSent')]
         self.assertIn(origin + 'chart.min.js', urls)
         self.assertEqual([url for url in urls if not url.startswith(origin)], [])
@@ -87,10 +83,9 @@ class ConsolePageTest(FastTestCase):
         console = Console(self.member())
         first = self.open(console.link)
         first.wait_for_text(VERDICT, '#health')
-        self.assertEqual(
-            first.evaluate('[location.hash, document.cookie, localStorage.length]'),
-            ['#overview', '', 0],
-        )
+        self.assertEqual(first.evaluate('location.hash'), '#overview')
+        self.assertEqual(first.evaluate('document.cookie'), '')
+        self.assertEqual(first.evaluate('localStorage.length'), 0)
         with self.assertRaisesRegex(AssertionError, 'TrustedHTML'):
             first.evaluate('document.body.innerHTML = "<b>"')
         browser.events.clear()  # That attempt has logged a violation.
@@ -116,22 +111,19 @@ class ConsolePageTest(FastTestCase):
                 rf'{member["name"]}\s+\w+\s+healthy\s+Mainstay \S+\s+{int(member["ID"]):x}\n',
                 '#topology',
             )
-        tab.wait_for_text(
-            rf'{third.name} [0-9.]*[1-9]', '#requests-legend'
-        )  # These are the console's own requests.
-        self.assertTrue(
-            tab.evaluate(
-                'Chart.getChart("requests").data.datasets.some(series => series.data.some(point '
-                '=> point.y > 0))'
-            )
+        # These are the console's own requests.
+        tab.wait_for_text(rf'{third.name} [0-9.]*[1-9]', '#requests-legend')
+        has_points = (
+            'Chart.getChart("requests").data.datasets'
+            '.some(series => series.data.some(point => point.y > 0))'
         )
-        wait_until(
-            lambda: (
-                put(third, b'k', 1)
-                and re.search(rf'{third.name} [0-9.]*[1-9]', tab.text('#writes-p99-legend'))
-            ),
-            tab.text,
-        )
+        self.assertTrue(tab.evaluate(has_points), 'the chart of the requests is empty')
+
+        def shows_write_latency():
+            put(third, b'k', 1)
+            return re.search(rf'{third.name} [0-9.]*[1-9]', tab.text('#writes-p99-legend'))
+
+        wait_until(shows_write_latency, tab.text)
 
         first.kill()
         tab.wait_for_text(
@@ -146,7 +138,7 @@ class ConsolePageTest(FastTestCase):
         tab.wait_for_text(f'The cluster does not respond. {third.address}')
         self.assertEqual(tab.text('#health'), 'No data')
         third.cluster.start()
-        wait_until(lambda: (tab.text('#health'), tab.text('.notice')) == (VERDICT, ''), tab.text)
+        wait_until(lambda: tab.text('#health') == VERDICT and tab.text('.notice') == '', tab.text)
 
     def test_the_overview_shows_a_broken_link(self):
         first, second, third = self.cluster(3).members
@@ -172,7 +164,8 @@ class ConsolePageTest(FastTestCase):
         theirs.binary = os.environ['MAINSTAY_ETCD']
         for member in cluster.members:
             member.launch()
-        self.assertTrue(ours.wait_ready() and theirs.wait_ready(), cluster.logs())
+        self.assertTrue(ours.wait_ready(), cluster.logs())
+        self.assertTrue(theirs.wait_ready(), cluster.logs())
         tab = self.open_console(ours)
         tab.wait_for_text(r'etcd 3\.\d+\s+\w+\s+Runs etcd', '#topology')
         tab.click('nav a', 'Clients')
@@ -257,18 +250,13 @@ class ConsolePageTest(FastTestCase):
     def test_the_history_shows_the_diff_of_each_write_as_text(self):
         member = self.member()
         for image in ('web:1', 'web:2', '<img src>'):
-            member.ctl(
-                'put',
-                '/registry/pods/shop/web',
-                json.dumps(
-                    {
-                        'apiVersion': 'v1',
-                        'kind': 'Pod',
-                        'metadata': {'uid': 'u1'},
-                        'spec': {'image': image},
-                    }
-                ),
-            )
+            pod = {
+                'apiVersion': 'v1',
+                'kind': 'Pod',
+                'metadata': {'uid': 'u1'},
+                'spec': {'image': image},
+            }
+            member.ctl('put', '/registry/pods/shop/web', json.dumps(pod))
         tab = self.open_console(member)
         tab.click('nav a', 'Key history')
         tab.wait_for_text('Enter a key')

@@ -51,21 +51,19 @@ def define_steps(binaries, seed, full):
     mixed = [*crash, '-other', etcd, '-members', 3]
     # A long election timeout keeps the leader in place on a loaded machine.
     stable_leader = ['-flags', '--heartbeat-interval=200 --election-timeout=2500']
-    steps = {
-        'mixed': Step(
-            [*mixed, *stable_leader, *(['-mixed', 100000] if full else ['-mixed', 8000, '-short'])]
-        ),
+    if full:
+        mixed_size = ['-mixed', 100000]
+        setups_size = ['-seed', seed]
+        sockets_size = ['-seed', seed, '-duration', '10m']
+    else:
+        mixed_size = ['-mixed', 8000, '-short']
         # The short form has a fixed seed, so that its duration stays the same.
-        'setups': Step(
-            [
-                TOOLS / 'setups',
-                '-etcd',
-                etcd,
-                '-mainstay',
-                mainstay,
-                *(['-seed', seed] if full else ['-short', '-parallel', 5, '-linger', 0]),
-            ]
-        ),
+        setups_size = ['-short', '-parallel', 5, '-linger', 0]
+        sockets_size = ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s']
+    sockets = [TOOLS / 'sockets.test', '-test.v', '-server', mainstay]
+    steps = {
+        'mixed': Step([*mixed, *stable_leader, *mixed_size]),
+        'setups': Step([TOOLS / 'setups', '-etcd', etcd, '-mainstay', mainstay, *setups_size]),
         'client': Step(
             [TOOLS / 'client.test', '-test.v', '-test.parallel=8'],
             golang.MODULE / 'conformance/client',
@@ -113,25 +111,8 @@ def define_steps(binaries, seed, full):
             ]
         ),
         'frames': Step([TOOLS / 'frames.test', '-test.v', '-etcd', etcd, '-mainstay', mainstay]),
-        **{
-            name: Step(
-                [TOOLS / 'sockets.test', '-test.v', '-server', mainstay, '-seed', fatal_seed]
-            )
-            for name, fatal_seed in FATAL_SEEDS.items()
-        },
-        'sockets': Step(
-            [
-                TOOLS / 'sockets.test',
-                '-test.v',
-                '-server',
-                mainstay,
-                *(
-                    ['-seed', seed, '-duration', '10m']
-                    if full
-                    else ['-seed', ANNOUNCED_HELLO_SEED, '-duration', '15s']
-                ),
-            ]
-        ),
+        **{name: Step([*sockets, '-seed', fatal_seed]) for name, fatal_seed in FATAL_SEEDS.items()},
+        'sockets': Step([*sockets, *sockets_size]),
         'backup': Step(
             python('tests.integration.backup.etcd_test', binaries, '-v'),
             env={'MAINSTAY_ETCD': etcd},

@@ -3,22 +3,22 @@
 ETCD is an etcd 3.5, 3.6 or 3.7 binary, unless a line below names another version. BIN is the
 directory of Mainstay's binaries.
 
-  migration single ETCD BIN                  one Mainstay member: kill -9, --wal-dir, restored
-  directories, operator mistakes
-  migration rolling ETCD BIN [RATE]          three members, swapped one by one under RATE puts per
-  second (default 1000)
-  migration refused ETCD BIN                 a cluster of ETCD, which must be 3.4, survives attempts
-  to join it
-  migration newer ETCD BIN                   a cluster of ETCD, which must be 3.8, is refused until
-  it is downgraded
-  migration fixture ETCD DIRECTORY           writes DIRECTORY/etcd-X.Y.tar.gz for
-  tests/integration/disk
+  migration single ETCD BIN          one Mainstay member: kill -9, --wal-dir, restored directories,
+                                     operator mistakes
+  migration rolling ETCD BIN [RATE]  three members, swapped one by one under RATE puts per second
+                                     (default 1000)
+  migration refused ETCD BIN         a cluster of ETCD, which must be 3.4, survives attempts to
+                                     join it
+  migration newer ETCD BIN           a cluster of ETCD, which must be 3.8, is refused until it is
+                                     downgraded
+  migration fixture ETCD DIRECTORY   writes DIRECTORY/etcd-X.Y.tar.gz for tests/integration/disk
 
 The tests run the commands that are printed in docs/migration/. Exit status 77 means that the test
 was skipped.
 """
 
 import contextlib
+import functools
 import http.client
 import itertools
 import json
@@ -75,6 +75,15 @@ def etcd_members(size, *flags):
         yield cluster.members
 
 
+def wait_all_ready(members):
+    for member in members:
+        assert member.wait_ready(), f'{member.name} has exited:\n{member.log()}'
+
+
+def wait_for_cluster_version(member, version):
+    wait_until(lambda: cluster_version(member) == version, member.log)
+
+
 def documented(name, member, may_fail=False, **variables):
     """Runs the commands that follow `<!-- run: name -->` in docs/migration/."""
     commands = docs.marked_commands('migration', name)
@@ -112,9 +121,9 @@ def swap(member, *flags):
 def etcd_refuses(member, text, *flags):
     member.binary = ETCD
     member.launch(*flags)
-    assert not member.wait_ready() and member.process.returncode != 0 and text in member.log(), (
-        member.log()
-    )
+    assert not member.wait_ready(), f'etcd serves clients:\n{member.log()}'
+    assert member.process.returncode != 0, f'etcd exited with status 0:\n{member.log()}'
+    assert text in member.log(), f'the log of etcd lacks "{text}":\n{member.log()}'
     member.binary = MAINSTAY
 
 
@@ -144,7 +153,8 @@ def there_and_back(own_wal_dir):
         state, events = describe(member), watch_events(member)
         with etcd_members(1) as [second]:
             second.binary, second.dir = MAINSTAY, member.dir
-            assert 'stop etcd first' in second.startup_error(*flags)
+            error = second.startup_error(*flags)
+            assert 'stop etcd first' in error, error
         member.kill()
         swap(member, *flags)
         same(describe(member), state)
@@ -161,7 +171,8 @@ def there_and_back(own_wal_dir):
         shutil.rmtree(member.dir / 'member/snap')
         for _ in range(2):
             swap(member, *flags)
-            same((describe(member), cluster_version(member)), (state, VERSION))
+            same(describe(member), state)
+            same(cluster_version(member), VERSION)
             same(watch_events(member), events)
             member.kill()
         documented('clean up', member)
@@ -191,15 +202,14 @@ def killed_after_first_write():
 def put_v2(member):
     with contextlib.closing(http.client.HTTPConnection('127.0.0.1', member.port)) as connection:
         connection.request('PUT', '/v2/keys/old?value=1')
-        assert connection.getresponse().status in (200, 201)
+        status = connection.getresponse().status
+        assert status in (200, 201), f'the v2 put got the HTTP status {status}'
 
 
 def v2_data():
     with etcd_members(1) as [member]:
-        for flags in (
-            [],
-            ['--snapshot-count=1'],
-        ):  # The key is first in the WAL, and then in a snapshot.
+        # The key is first in the WAL, and then in a snapshot.
+        for flags in ([], ['--snapshot-count=1']):
             member.binary = ETCD
             member.start('--enable-v2', *flags)
             put_v2(member)
@@ -231,8 +241,7 @@ def restored_beside_etcd(etcdutl):
         ours, theirs, left_out = members
         for member in members:
             member.launch()
-        for member in members:
-            assert member.wait_ready(), member.log()
+        wait_all_ready(members)
         written = ours.put({'a': '1'})
         documented('before', ours)
         left_out.put({'after the snapshot': '1'})
@@ -286,12 +295,10 @@ class Writers:
     """
 
     def __init__(self, count, rate, write):
-        self.done, self.errors, self.stopping, self.began = (
-            [],
-            [],
-            threading.Event(),
-            time.monotonic(),
-        )
+        self.done = []  # The numbers of the writes that have succeeded.
+        self.errors = []
+        self.stopping = threading.Event()
+        self.began = time.monotonic()
         numbers = itertools.count()
 
         def run():
@@ -334,20 +341,16 @@ class RetryingClient(threading.local):
     ATTEMPTS, TIMEOUT_S = 6, 3
 
     def __init__(self, members, retries):
-        self.members, self.retries, self.at, self.socket = (
-            members,
-            retries,
-            random.randrange(len(members)),
-            None,
-        )
+        self.members, self.retries = members, retries
+        self.at = random.randrange(len(members))  # The index of the member in use.
+        self.socket = None
 
     def attempt(self, body):
         self.socket = self.socket or socket.create_connection(
             ('127.0.0.1', self.members[self.at].port), self.TIMEOUT_S
         )
-        self.socket.sendall(
-            f'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n{body}'.encode()
-        )
+        head = f'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len(body)}\r\n\r\n'
+        self.socket.sendall((head + body).encode())
         response = b''
         while not response.rstrip().endswith((b'}', b'\r\n0')) and (more := self.socket.recv(4096)):
             response += more
@@ -365,11 +368,11 @@ class RetryingClient(threading.local):
 
 
 def make_leader(member):
+    def is_other_leader(other):
+        return other is not member and other.process.poll() is None and other.is_leader()
+
     def attempt():
-        for leader in filter(
-            lambda m: m is not member and m.process.poll() is None and m.is_leader(),
-            member.cluster.members,
-        ):
+        for leader in filter(is_other_leader, member.cluster.members):
             try:
                 leader.call('maintenance/transfer-leadership', {'targetID': membership(member)[1]})
             except AssertionError as error:  # An election happened in the meantime.
@@ -381,9 +384,14 @@ def make_leader(member):
 
 def assert_equal_hashes(members):
     last = max(revision(member) for member in members)
-    same(
-        len({member.call('maintenance/hashkv', {'revision': last})['hash'] for member in members}),
-        1,
+    hashes = [member.call('maintenance/hashkv', {'revision': last})['hash'] for member in members]
+    assert len(set(hashes)) == 1, f'the hashes at revision {last} differ: {hashes}'
+
+
+def wait_for_healthy_voters(member):
+    # The exit status also reflects other findings, such as a slow disk.
+    wait_until(
+        lambda: '3 of 3 voters healthy' in documented('check', member, may_fail=True), member.log
     )
 
 
@@ -391,7 +399,7 @@ def roll(rate):
     with etcd_members(3) as members:
         for member in members:
             member.launch()
-        assert all(member.wait_ready() for member in members)
+        wait_all_ready(members)
         wait_until(
             lambda: all(
                 cluster_version(member) == VERSION and revision(member) for member in members
@@ -408,11 +416,7 @@ def roll(rate):
             if member.binary == ETCD:
                 documented('check etcd', member)
             else:
-                # The exit status also reflects other findings, such as a slow disk.
-                wait_until(
-                    lambda: '3 of 3 voters healthy' in documented('check', member, may_fail=True),
-                    member.log,
-                )
+                wait_for_healthy_voters(member)
         writers.advance(6 * rate)
         reached = writers.stop()
         assert_equal_hashes(members)
@@ -436,25 +440,25 @@ def snapshots_in_a_mixed_cluster():
     with etcd_members(3, *flags) as members:
         for member in members:
             member.launch(*theirs)
-        assert all(member.wait_ready() for member in members)
+        wait_all_ready(members)
         mainstay, etcd, _ = members
-        wait_until(lambda: cluster_version(mainstay) == VERSION, mainstay.log)
+        wait_for_cluster_version(mainstay, VERSION)
         mainstay.stop()
         swap(mainstay, *ours)
-        for leader, behind, own in ((mainstay, etcd, theirs), (etcd, mainstay, ours)):
 
-            def falls_behind():
+        def falls_behind(leader, behind, own):
+            make_leader(leader)
+            behind.stop()
+            leader.put({f'k{n}': leader.name for n in range(60)})
+            if leader is mainstay:  # Mainstay keeps its Raft log until its store is flushed.
+                leader.stop()
+                leader.start(*ours)
                 make_leader(leader)
-                behind.stop()
-                leader.put({f'k{n}': leader.name for n in range(60)})
-                if leader is mainstay:  # Mainstay keeps its Raft log until its store is flushed.
-                    leader.stop()
-                    leader.start(*ours)
-                    make_leader(leader)
-                behind.start(*own)
-                return 'applied snapshot' in behind.log() and leader.is_leader()
+            behind.start(*own)
+            return 'applied snapshot' in behind.log() and leader.is_leader()
 
-            wait_until(falls_behind, behind.log)
+        for leader, behind, own in ((mainstay, etcd, theirs), (etcd, mainstay, ours)):
+            wait_until(functools.partial(falls_behind, leader, behind, own), behind.log)
             behind.kill()
             behind.start(*own)
             assert_equal_hashes(members)
@@ -462,7 +466,7 @@ def snapshots_in_a_mixed_cluster():
         if VERSION == '3.5':  # A stray v2 key must not keep Mainstay from catching up.
             make_leader(etcd)
             put_v2(etcd)
-            wait_until(falls_behind, mainstay.log)
+            wait_until(lambda: falls_behind(etcd, mainstay, ours), mainstay.log)
         else:
             etcd.kill()
             swap(etcd)
@@ -479,10 +483,9 @@ def downgrade():
             member.binary = MAINSTAY
         members[0].cluster.start()
         written = members[0].put({'a': '1'})
-        wait_until(lambda: cluster_version(members[0]) == '3.7', members[0].log)
-        if (
-            VERSION == '3.5'
-        ):  # The first step, from 3.7 to 3.6, is an export while all members are stopped.
+        wait_for_cluster_version(members[0], '3.7')
+        if VERSION == '3.5':
+            # The first step, from 3.7 to 3.6, is an export while all members are stopped.
             for member in members:
                 member.kill()
             for member in members:
@@ -501,7 +504,7 @@ def downgrade():
             members[0].cluster.start()
         documented('downgrade', members[0])
         for member in members:
-            wait_until(lambda: cluster_version(member) == VERSION, member.log)
+            wait_for_cluster_version(member, VERSION)
             member.stop()
             swap(member)
         same(members[0].contents(), written)
@@ -512,36 +515,14 @@ def downgrade():
 def mutual_tls():
     with tempfile.TemporaryDirectory() as directory:
         ca, own = f'{directory}/ca', f'{directory}/peer'
-        signed = [
-            '-CA',
-            ca + '.crt',
-            '-CAkey',
-            ca + '.key',
-            '-addext',
-            'subjectAltName=IP:127.0.0.1',
-            '-addext',
-            'basicConstraints=CA:FALSE',
-        ]
+        signed = ['-CA', ca + '.crt', '-CAkey', ca + '.key']
+        signed += ['-addext', 'subjectAltName=IP:127.0.0.1']
+        signed += ['-addext', 'basicConstraints=CA:FALSE']
         for path, more in ((ca, []), (own, signed)):
-            subprocess.run(
-                [
-                    'openssl',
-                    'req',
-                    '-x509',
-                    '-newkey',
-                    'rsa:2048',
-                    '-noenc',
-                    '-subj',
-                    '/CN=' + os.path.basename(path),
-                    '-keyout',
-                    path + '.key',
-                    '-out',
-                    path + '.crt',
-                    *more,
-                ],
-                check=True,
-                capture_output=True,
-            )
+            command = ['openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-noenc']
+            command += ['-subj', '/CN=' + os.path.basename(path)]
+            command += ['-keyout', path + '.key', '-out', path + '.crt', *more]
+            subprocess.run(command, check=True, capture_output=True)
         with etcd_members(
             3,
             '--peer-client-cert-auth',
@@ -553,7 +534,7 @@ def mutual_tls():
                 member.peer_url = member.peer_url.replace('http:', 'https:')
             for member in members:
                 member.launch()
-            assert all(member.wait_ready() for member in members)
+            wait_all_ready(members)
             wait_until(
                 lambda: all(cluster_version(member) == VERSION for member in members),
                 members[0].log,
@@ -619,6 +600,10 @@ class NewerEtcd(TestCase):
     ADVICE = 'etcdctl downgrade enable 3.7'
     cluster_flags = ('--heartbeat-interval=50', '--election-timeout=500')
 
+    @staticmethod
+    def await_version(member, field, matches):
+        wait_until(lambda: matches(member.version()[field]), member.log)
+
     def start_source(self, size=1):
         self.sources = self.cluster(size).members
         for member in self.sources:
@@ -626,15 +611,15 @@ class NewerEtcd(TestCase):
             member.launch()
         for member in self.sources:
             self.assertTrue(member.wait_ready(), member.log())
-            wait_until(
-                lambda: member.version()['etcdcluster'] not in ('not_decided', '3.0.0'), member.log
+            self.await_version(
+                member, 'etcdcluster', lambda found: found not in ('not_decided', '3.0.0')
             )
         self.await_storage_version('3.8.0')
         return self.sources[0]
 
     def await_storage_version(self, version):
         for member in self.sources:
-            wait_until(lambda: member.version()['storage'] == version, member.log)
+            self.await_version(member, 'storage', lambda found: found == version)
 
     def downgrade(self):
         documented(
@@ -688,14 +673,10 @@ def fixture():
         shutil.copytree(member.dir, kept / member.name, ignore=shutil.ignore_patterns('*.tmp'))
         member.start()
         (kept / 'state.json').write_text(json.dumps(describe(member)))
-        for path in (
-            *kept.rglob('*.wal'),
-            *kept.rglob('db'),
-        ):  # Drops most of the zeros that etcd preallocates.
-            os.truncate(
-                path,
-                min(path.stat().st_size, (len(path.read_bytes().rstrip(b'\0')) // 4096 + 2) * 4096),
-            )
+        # Drops most of the zeros that etcd preallocates.
+        for path in (*kept.rglob('*.wal'), *kept.rglob('db')):
+            used_pages = len(path.read_bytes().rstrip(b'\0')) // 4096
+            os.truncate(path, min(path.stat().st_size, (used_pages + 2) * 4096))
         subprocess.run(
             ['tar', '-czf', BIN / f'etcd-{VERSION}.tar.gz', '-C', kept, member.name, 'state.json'],
             check=True,

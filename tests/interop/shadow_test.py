@@ -36,18 +36,20 @@ def member_id(member):
 
 class ShadowTest(TestCase):
     def setUp(self):
-        self.c = c = self.enterContext(BackupCluster(3))
-        self.voters, self.etcd, self.shadow = list(c.members), c.members[0], Member(c, 'shadow')
-        (c.work / 'credentials').write_text('root:secret')
+        self.backup_cluster = cluster = self.enterContext(BackupCluster(3))
+        self.voters = list(cluster.members)
+        self.etcd = cluster.members[0]
+        self.shadow = Member(cluster, 'shadow')
+        (cluster.work / 'credentials').write_text('root:secret')
         self.shadow.flags += [
-            *c.flags,
+            *cluster.flags,
             f'--shadow=http://{self.etcd.address}',
             '--join-credentials-file',
-            c.work / 'credentials',
+            cluster.work / 'credentials',
             '--compact-hash-check-time=1s',
         ]
         # A long election timeout keeps the leader in place on a loaded machine.
-        c.flags = [
+        cluster.flags = [
             '--unsafe-no-fsync',
             '--bcrypt-cost=4',
             '--strict-reconfig-check=false',
@@ -57,12 +59,12 @@ class ShadowTest(TestCase):
             voter.binary = ETCD
         prefix = 'experimental-' if 'Version: 3.5' in check_output(ETCD, '--version') else ''
         start_together(self.voters, f'--{prefix}corrupt-check-time=1s')
-        wait_until(lambda: cluster_version(self.etcd) not in ('not', '3.0'), c.logs)
+        wait_until(lambda: cluster_version(self.etcd) not in ('not', '3.0'), cluster.logs)
         self.etcd.put({'old': 'from before the shadow'})
         self.etcd.enable_auth()
         for voter in self.voters:
             voter.log_in()
-        c.members.append(self.shadow)
+        cluster.members.append(self.shadow)
         self.start_shadow()
         wait_until((self.shadow.dir / 'member/shadow.json').exists, self.shadow.log)
         self.wait_for_verdict(1)
@@ -81,7 +83,9 @@ class ShadowTest(TestCase):
         return self.shadow.try_ctl(ROOT_USER, 'status', *flags).stdout
 
     def leader(self):
-        return wait_until(lambda: next(filter(Member.is_leader, self.voters), None), self.c.logs)
+        return wait_until(
+            lambda: next(filter(Member.is_leader, self.voters), None), self.backup_cluster.logs
+        )
 
     def compact(self):
         self.etcd.put({'tick': 'x'})
@@ -116,16 +120,16 @@ class ShadowTest(TestCase):
                     ('kv/deleterange', n * 7 % 50),
                     ('kv/range', 0),
                 ):
-                    request = {'key': encode(f'load/{key}')} | (
-                        {'value': encode(str(n))} if path == 'kv/put' else {}
-                    )
+                    request = {'key': encode(f'load/{key}')}
+                    if path == 'kv/put':
+                        request['value'] = encode(str(n))
                     status, body = self.voters[n % 3].post(path, request)
                     assert status == 200 or may_retry, body
                 done.append(n)
 
         def advance():
             goal = len(done) + 100
-            wait_until(lambda: len(done) > goal or job.done(), self.c.logs)
+            wait_until(lambda: len(done) > goal or job.done(), self.backup_cluster.logs)
 
         stop, done = threading.Event(), []
         with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -146,9 +150,8 @@ class ShadowTest(TestCase):
                 self.expect_equal()
         with self.load() as advance:
             with paused(self.shadow):
-                self.etcd.put(
-                    {f'large{i}': 'v' * 1_000_000 for i in range(12)}
-                )  # These fill the sockets' buffers.
+                # These fill the sockets' buffers.
+                self.etcd.put({f'large{i}': 'v' * 1_000_000 for i in range(12)})
                 self.etcd.call(
                     'kv/deleterange', {'key': encode('large'), 'range_end': encode('largf')}
                 )
@@ -164,9 +167,9 @@ class ShadowTest(TestCase):
 
     def test_its_full_disk_fails_no_request(self):
         self.etcd.ctl(ROOT_USER, 'member', 'remove', 'shadow')
-        small = self.c.close_later(Member(self.c, 'small'))
+        small = self.backup_cluster.close_later(Member(self.backup_cluster, 'small'))
         small.dir.mkdir()
-        small.flags, small.binary = self.shadow.flags, self.c.work / 'on-small-disk'
+        small.flags, small.binary = self.shadow.flags, self.backup_cluster.work / 'on-small-disk'
         small.binary.write_text(
             '#!/usr/bin/env -S unshare --map-root-user --mount sh -e\n'
             f'mount -t tmpfs -o size=80m,mode=700 small {small.dir}\n'
@@ -208,7 +211,8 @@ class ShadowTest(TestCase):
         self.assertEqual(self.etcd.call('maintenance/status', {})['raftIndex'], index)
         self.assertNotIn('alarms', self.etcd.call('maintenance/alarm', {}))
 
-        second, stopped = self.c.close_later(Member(self.c, 'second')), self.voters[2]
+        second = self.backup_cluster.close_later(Member(self.backup_cluster, 'second'))
+        stopped = self.voters[2]
         second.flags = self.shadow.flags
         self.assertIn('no free learner slot', second.startup_error())
         stopped.stop()
@@ -223,50 +227,49 @@ class ShadowTest(TestCase):
             self.shadow.contents()
             at = moment()
             self.etcd.put({'/app/config': 'bad'})
-            return (
-                self.shadow.try_ctl(ROOT_USER, 'get', '/app/config', '--at', at).stdout
-                == '/app/config\ngood\n'
-                and at
-            )
+            read = self.shadow.try_ctl(ROOT_USER, 'get', '/app/config', '--at', at)
+            return read.stdout == '/app/config\ngood\n' and at
 
-        at = wait_until(
-            write_with_known_time, self.shadow.log
-        )  # A starved shadow records no times.
+        # A starved shadow records no times.
+        at = wait_until(write_with_known_time, self.shadow.log)
         self.assertIn('root', self.ctl('history', '/app/config'))
         self.assertIn('/app/', self.ctl('du'))
         self.ctl('revert', '/app/config', '--at', at, '--yes')
-        self.c.wait_until_archived(self.shadow)
+        self.backup_cluster.wait_until_archived(self.shadow)
         self.etcd.ctl(ROOT_USER, 'del', '/app/config')
         self.compact()
-        self.c.wait_until_archived(self.shadow)
-        self.assertEqual(
-            self.ctl('get', '/app/config', '--at', at), '/app/config\ngood\n'
-        )  # This comes from the backups.
-        self.ctl('undelete', '/app/config', '--yes', '--scratch-dir', self.c.work)
+        self.backup_cluster.wait_until_archived(self.shadow)
+        # This comes from the backups.
+        self.assertEqual(self.ctl('get', '/app/config', '--at', at), '/app/config\ngood\n')
+        self.ctl('undelete', '/app/config', '--yes', '--scratch-dir', self.backup_cluster.work)
         self.assertEqual(self.etcd.contents()['/app/config'], 'good')
 
-        expected = self.c.wait_until_archived(self.shadow)
+        last_revision, compacted_revision, expected_hash = self.backup_cluster.wait_until_archived(
+            self.shadow
+        )
         self.etcd.ctl(ROOT_USER, 'member', 'remove', 'shadow')
         wait_until(lambda: not self.shadow.is_running(), self.shadow.log)
         (restored,) = self.cluster(1).members
-        self.c.utl('snapshot', 'unpack', self.c.url, self.c.work / 'unpacked.db')
+        self.backup_cluster.utl(
+            'snapshot', 'unpack', self.backup_cluster.url, self.backup_cluster.work / 'unpacked.db'
+        )
         check_output(
             ETCD.with_name('etcdutl'),
             'snapshot',
             'restore',
-            self.c.work / 'unpacked.db',
+            self.backup_cluster.work / 'unpacked.db',
             *restored.identity_flags(),
         )
         restored.binary = ETCD
         restored.start()
         restored.log_in()
         found = restored.call('maintenance/hashkv', {})
-        self.assertEqual(
-            (revision(restored), int(found['compact_revision']), found['hash']), expected
-        )
+        self.assertEqual(revision(restored), last_revision)
+        self.assertEqual(int(found['compact_revision']), compacted_revision)
+        self.assertEqual(found['hash'], expected_hash)
 
     def test_a_planted_difference_is_reported_and_stays_out_of_etcd(self):
-        self.c.wait_until_archived(self.shadow)
+        self.backup_cluster.wait_until_archived(self.shadow)
         self.shadow.stop()
         check_output('damage_store', self.shadow.dir, 'key', 'old')
         self.start_shadow('--corrupt-check-time=1s')
@@ -276,7 +279,9 @@ class ShadowTest(TestCase):
         self.assertNotIn('alarms', self.etcd.call('maintenance/alarm', {}))
         evidence = self.shadow.dir / 'member/shadow-evidence.db'
         wait_until(evidence.exists, self.shadow.log)
-        self.assertEqual(self.c.utl('snapshot', 'get', evidence, 'old'), self.ctl('get', 'old'))
+        self.assertEqual(
+            self.backup_cluster.utl('snapshot', 'get', evidence, 'old'), self.ctl('get', 'old')
+        )
         self.shadow.stop()
         self.start_shadow()
         self.assertRegex(
@@ -288,11 +293,10 @@ class ShadowTest(TestCase):
             self.shadow.try_ctl(ROOT_USER, 'revert', 'old', '--at=2', '--yes').stderr,
         )
         self.assertEqual(self.etcd.contents(), {'old': 'new'})
-        self.c.wait_until_archived(self.shadow)
-        self.assertIn(
-            'differed from etcd',
-            self.c.attempt('snapshot', 'unpack', self.c.url, self.c.work / 'marked.db').stderr,
-        )
+        self.backup_cluster.wait_until_archived(self.shadow)
+        marked = self.backup_cluster.work / 'marked.db'
+        done = self.backup_cluster.attempt('snapshot', 'unpack', self.backup_cluster.url, marked)
+        self.assertIn('differed from etcd', done.stderr)
 
     def test_a_promoted_shadow_votes_but_does_not_lead(self):
         target = member_id(self.shadow)
@@ -306,7 +310,7 @@ class ShadowTest(TestCase):
         self.leader().begin_call('maintenance/transfer-leadership', {'targetID': target})
         wait_until(
             lambda: int(self.leader().call('maintenance/status', {})['raftTerm']) >= term + 2,
-            self.c.logs,
+            self.backup_cluster.logs,
         )
         self.voters[2].stop()
         self.etcd.put({'k': 'needs the vote of the shadow'})

@@ -1,6 +1,7 @@
 """Remembers what a cluster must contain, and checks it after each step of its life cycle."""
 
 import base64
+import functools
 import json
 import secrets
 
@@ -69,11 +70,8 @@ class Checks:
         )
 
     def _apply(self, resource):
-        eventually(
-            lambda: self.cluster.joined[0].kubectl(
-                'apply --server-side --validate=false -f -', json.dumps(resource)
-            )
-        )
+        command = 'apply --server-side --validate=false -f -'
+        eventually(lambda: self.cluster.joined[0].kubectl(command, json.dumps(resource)))
 
     def write_record(self, node):
         """Creates a record through the node's API server, and returns its name.
@@ -111,7 +109,7 @@ class Checks:
             holders = [
                 other.name
                 for other in self.cluster.others(node)
-                if eventually(lambda: self.stored_records(other))
+                if eventually(functools.partial(self.stored_records, other))
             ]
             assert holders, 'no member has any record'
             raise Split(
@@ -156,17 +154,15 @@ class Checks:
         members = sorted(
             (member.get('name'), member.get('isLearner', False)) for member in listed['members']
         )
-        expected = [(other.name, False) for other in self.cluster.joined] + [
-            (name, True) for name in self.learners
-        ]
+        expected = [(other.name, False) for other in self.cluster.joined]
+        expected += [(name, True) for name in self.learners]
         assert members == sorted(expected), f'{node.name} lists these members: {members}'
         store = 'mainstay' if eventually(lambda: runs_mainstay(node)) else 'etcd'
         assert store == self.stores[node.name], f'{node.name} runs {store}'
 
     def _check_api_server(self, node):
-        items = json.loads(
-            eventually(lambda: node.kubectl(f'-n {NAMESPACE} get configmaps -o json'))
-        )['items']
+        output = eventually(lambda: node.kubectl(f'-n {NAMESPACE} get configmaps -o json'))
+        items = json.loads(output)['items']
         listed = {
             item['metadata']['name']: (
                 item['data'].get('content'),
@@ -200,11 +196,8 @@ class Checks:
     def _check_pods(self):
         first = self.cluster.joined[0]
         names = ' '.join(f'node/{node.name} pod/etcd-{node.name}' for node in self.cluster.joined)
-        eventually(
-            lambda: first.kubectl(
-                f'-n kube-system wait --timeout 20s --for condition=Ready {names}'
-            )
-        )
+        wait = f'-n kube-system wait --timeout 20s --for condition=Ready {names}'
+        eventually(lambda: first.kubectl(wait))
         # The image of etcd in these tests has no etcdctl.
         if self.stores[first.name] == 'mainstay':
             (status,) = section_blocks(STACKED, '5. Check the members')
@@ -237,11 +230,8 @@ class Checks:
                 'spec': {'template': {'spec': pod}},
             }
         )
-        eventually(
-            lambda: self.cluster.joined[0].kubectl(
-                f'wait --timeout 20s --for condition=Complete job/{name}'
-            )
-        )
+        wait = f'wait --timeout 20s --for condition=Complete job/{name}'
+        eventually(lambda: self.cluster.joined[0].kubectl(wait))
 
     def _check_workload(self, node):
         pids = eventually(lambda: node.sh('pgrep -xf "sleep 400d"').split())

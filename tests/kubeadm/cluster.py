@@ -46,11 +46,8 @@ def merge(base, addition):
         return base | {key: merge(base.get(key), value) for key, value in addition.items()}
     if isinstance(base, list):
         items = {item['name']: item for item in base}
-        return list(
-            (
-                items | {item['name']: merge(items.get(item['name']), item) for item in addition}
-            ).values()
-        )
+        merged = {item['name']: merge(items.get(item['name']), item) for item in addition}
+        return list((items | merged).values())
     return addition
 
 
@@ -102,9 +99,8 @@ class Cluster:
         tag = name.rpartition(':')[2]
         node.sh(unpack)
         node.sh(import_image)
-        node.sh(
-            f'ctr -n k8s.io images tag {local_name}:{tag} {name}'
-        )  # This stands for a pull of the published image.
+        # This stands for a pull of the published image.
+        node.sh(f'ctr -n k8s.io images tag {local_name}:{tag} {name}')
 
     def _import_images(self, software, work):
         layouts = {}

@@ -7,6 +7,7 @@ A stage also runs the stages that it builds on. The logs are in build/kubeadm/lo
 
 import argparse
 import dataclasses
+import functools
 import pathlib
 import shutil
 import sys
@@ -26,7 +27,9 @@ WORK = OUT / 'nodes'
 
 @dataclasses.dataclass
 class Stage:
-    store: str  # The stages of one store share a cluster. It is created with etcd, unless the store is "mainstay".
+    # The stages of one store share a cluster. It is created with etcd, unless the store is
+    # "mainstay".
+    store: str
     function: callable
     needs: str = None  # The name of the stage that this one builds on.
 
@@ -70,10 +73,8 @@ def prepare_software(args, stores):
     if stores != ['mainstay']:
         conda.kubernetes(OLD_KUBERNETES)
         for version, release in (OLD_KUBERNETES, '3.5'), (KUBERNETES, '3.6'):
-            etcd[version] = (
-                prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release))
-                / 'etcd'
-            )
+            build = functools.partial(golang.build_other_etcd, release)
+            etcd[version] = prepare(f'building etcd {release}', build) / 'etcd'
     return Software(images.find_or_build_package(args.package), conda.PREFIXES / 'kubernetes', etcd)
 
 

@@ -128,8 +128,11 @@ class Node:
         `names`.
         """
         shutil.copytree(layout, self.path(f'/root/images/{layout.name}'))
-        self.sh(f"""tar -c -C images/{layout.name} . | ctr -n k8s.io images import --base-name localhost/{layout.name} -
-                    ctr -n k8s.io images tag localhost/{layout.name}:{tag} {shlex.join(names)}""")
+        self.sh(
+            f"""tar -c -C images/{layout.name} . | """
+            f"""ctr -n k8s.io images import --base-name localhost/{layout.name} -
+                    ctr -n k8s.io images tag localhost/{layout.name}:{tag} {shlex.join(names)}"""
+        )
 
     def kill_member(self):
         """Sends SIGKILL to the member's container, and waits until its process is gone."""
@@ -148,9 +151,8 @@ def run_on_all(nodes, script):
     """
     pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
     results = pool.map(lambda node: node.sh(script), nodes)
-    pool.shutdown(
-        wait=False
-    )  # After a signal, the nodes must be stopped without waiting for the script.
+    # After a signal, the nodes must be stopped without waiting for the script.
+    pool.shutdown(wait=False)
     list(results)
 
 
@@ -183,8 +185,9 @@ def stop_nodes(work, logs=None):
 
 
 def _check_machine():
-    """Exits with an explanation if the machine cannot run the nodes. requirements.sh has checked
-    the user and the cgroups.
+    """Exits with an explanation if the machine cannot run the nodes.
+
+    requirements.sh has checked the user and the cgroups.
     """
     tools = (
         'busybox',

@@ -1,6 +1,7 @@
 """The stages of a cluster's life cycle. After each stage, the caller runs Checks.check_all()."""
 
 import datetime
+import functools
 import json
 import re
 import shlex
@@ -17,7 +18,10 @@ QUORUM_LOSS = 'kubernetes/kubeadm-quorum-loss.md'
 REPLACE = 'kubernetes/replace-etcd.md'
 SHADOW = 'migration/shadow.md'
 # The cluster has no DNS, and the check CreateJob allows only 15 seconds.
-UPGRADE_FLAGS = ' --ignore-preflight-errors SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob'
+UPGRADE_FLAGS = (
+    ' --ignore-preflight-errors '
+    'SystemVerification,CoreDNSUnsupportedPlugins,CoreDNSMigration,CreateJob'
+)
 
 
 def _container(node):
@@ -77,7 +81,7 @@ def _check_served_certificates(node):
             f'-CAfile {PKI}/ca.crt '
             f'-cert {PKI}/peer.crt -key {PKI}/peer.key | openssl x509 -noout -fingerprint'
         )
-        served = eventually(lambda: node.sh(connect))
+        served = eventually(functools.partial(node.sh, connect))
         assert served == files[name], f'port {port} of {node.name} does not present {name}.crt'
 
 
@@ -124,6 +128,10 @@ def lost_disk(cluster, checks):
         checks.write_record(node)
 
 
+def _wait_for_exit(node):
+    eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} still runs'))
+
+
 def _check_stays_stopped(node):
     """Waits until the kubelet has restarted the node's member twice.
 
@@ -138,16 +146,17 @@ def _check_stays_stopped(node):
         )
 
     def restarted():
-        if node.sh(
+        value = node.sh(
             'mainstayctl --dial-timeout 1s --command-timeout 1s get /written-alone '
             '--print-value-only || true'
-        ).strip():
+        )
+        if value.strip():
             raise Split(
                 f'the member on {node.name} serves its own store again after it has stopped'
             )
         require(starts() >= before + 2, f'the member on {node.name} no longer exits')
 
-    eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} has not exited'))
+    _wait_for_exit(node)
     before = starts()
     eventually(restarted)
 
@@ -169,16 +178,11 @@ def founder_window(cluster, checks):
         eventually(lambda: first.sh('test -e /var/lib/etcd/member/split'), timeout=180)
     except AssertionError as error:
         for node in cluster.nodes:
-            eventually(lambda: node.ctl(f'put /written-on {node.name}'), timeout=60)
-        if (
-            len(
-                {
-                    node.sh('mainstayctl get /written-on --print-value-only')
-                    for node in cluster.nodes
-                }
-            )
-            == 1
-        ):
+            eventually(functools.partial(node.ctl, f'put /written-on {node.name}'), timeout=60)
+        values = {
+            node.sh('mainstayctl get /written-on --print-value-only') for node in cluster.nodes
+        }
+        if len(values) == 1:
             raise  # The members share one store, so this is another failure.
         raise Split(
             'node1 and the other two members both accept writes, '
@@ -190,9 +194,8 @@ def founder_window(cluster, checks):
     assert 'kvs' not in eventually(lambda: first.ctl('get /written-alone')), (
         'the write to the lone member has reached the cluster'
     )
-    del checks.workload_pids[
-        first.name
-    ]  # The kubelet may have ended the pods that the empty store did not contain.
+    # The kubelet may have ended the pods that the empty store did not contain.
+    del checks.workload_pids[first.name]
     listed = eventually(lambda: first.sh('mainstayctl backup list'))
     for directory in re.findall(r'in\s+(\S+)/:[^;]*;\s+members\s+"node1";', listed):
         first.sh(f'mv /mnt/backups/mainstay/{directory} "$(mktemp -d -p /root)"')
@@ -206,9 +209,8 @@ def _wait_for_archive(node):
         status = node.sh('mainstayctl backup status')
         assert '(encrypted)' in status, status
         found = re.search(r'Archived WAL: .* at revision (\d+)', status)
-        require(
-            found and int(found[1]) >= revision, f'revision {revision} is not archived:\n{status}'
-        )
+        require(found, f'no WAL is archived:\n{status}')
+        require(int(found[1]) >= revision, f'revision {revision} is not archived:\n{status}')
 
     eventually(archived)
 
@@ -248,9 +250,8 @@ def restore(cluster, checks):
     checks.cluster_id, checks.member_ids = None, {}
     for node in cluster.nodes:
         checks.check_member(node)
-        assert discarded not in eventually(lambda: checks.stored_records(node)), (
-            f'{node.name} has a record from after the chosen time'
-        )
+        stored = eventually(functools.partial(checks.stored_records, node))
+        assert discarded not in stored, f'{node.name} has a record from after the chosen time'
     _, revision = checks.records[checks.write_record(first)]
     assert revision > discarded_revision + 1_000_000, (
         f'the revision was not bumped: it is {revision}'
@@ -289,15 +290,18 @@ def _destroy_quorum_during_writes(lost, survivor):
     """
     # Once one member is gone, no write is acknowledged unless the survivor holds it.
     _destroy_member(lost[0])
-    loop = 'until [ -e stop-writing ]; do key=/written/$((++n)); mainstayctl put $key value >&2 && echo $key; done'
+    loop = (
+        'until [ -e stop-writing ]; do key=/written/$((++n)); '
+        'mainstayctl put $key value >&2 && echo $key; done'
+    )
     survivor.sh(
         f'setsid -f flock writing bash -c {shlex.quote(loop)} >acknowledged 2>/var/log/writer.log'
     )
-    eventually(
-        lambda: require(
-            len(survivor.sh('cat acknowledged').split()) >= 20, 'the client cannot write'
-        )
-    )
+
+    def has_written():
+        require(len(survivor.sh('cat acknowledged').split()) >= 20, 'the client cannot write')
+
+    eventually(has_written)
     _destroy_member(lost[1])
     return set(survivor.sh('touch stop-writing; flock writing cat acknowledged').split())
 
@@ -321,9 +325,8 @@ def quorum_loss(cluster, checks):
     survivor.sh(''.join(section_blocks(QUORUM_LOSS, '4. Start the control plane')))
     cluster.joined, checks.cluster_id, checks.member_ids = [survivor], None, {}
     checks.check_member(survivor)
-    missing = acknowledged - set(
-        eventually(lambda: survivor.sh('mainstayctl get /written/ --prefix --keys-only')).split()
-    )
+    stored = eventually(lambda: survivor.sh('mainstayctl get /written/ --prefix --keys-only'))
+    missing = acknowledged - set(stored.split())
     assert not missing, f'the recovery has lost these acknowledged writes: {missing}'
     _, revision = checks.records[checks.write_record(survivor)]
     assert revision > last_revision + 1_000_000, f'the revision was not bumped: it is {revision}'
@@ -343,11 +346,11 @@ def _wait_for_switch(cluster, checks, node, store):
 
     The member must have kept its data.
     """
-    eventually(
-        lambda: require(
-            runs_mainstay(node) == (store == 'mainstay'), f'{node.name} does not run {store}'
-        )
-    )
+
+    def has_switched():
+        require(runs_mainstay(node) == (store == 'mainstay'), f'{node.name} does not run {store}')
+
+    eventually(has_switched)
     checks.stores[node.name] = store
     checks.check_member(node)
     eventually(lambda: node.sh('mainstayctl endpoint health --cluster'))
@@ -358,19 +361,13 @@ def _edit_cluster_configuration(node, edit):
     """Calls `edit` on the ClusterConfiguration in the ConfigMap kubeadm-config, and stores the
     result.
     """
-    text = eventually(
-        lambda: node.kubectl(
-            '-n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}'
-        )
-    )
+    read = '-n kube-system get configmap kubeadm-config -o jsonpath={.data.ClusterConfiguration}'
+    text = eventually(lambda: node.kubectl(read))
     configuration = yaml.safe_load(text)
     edit(configuration)
     patch = json.dumps({'data': {'ClusterConfiguration': yaml.safe_dump(configuration)}})
-    eventually(
-        lambda: node.kubectl(
-            f'-n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}'
-        )
-    )
+    write = f'-n kube-system patch configmap kubeadm-config -p {shlex.quote(patch)}'
+    eventually(lambda: node.kubectl(write))
 
 
 def takeover(cluster, checks):
@@ -383,9 +380,8 @@ def takeover(cluster, checks):
     for node in cluster.nodes:
         if node is cluster.nodes[-1]:
             # The installation guide has its own command, whose image does not come from a registry.
-            _, change_image = section_blocks('operations/install.md', 'Static pod')[1].split(
-                '\n', 1
-            )
+            static_pod = section_blocks('operations/install.md', 'Static pod')[1]
+            _, change_image = static_pod.split('\n', 1)
             switch = switch[: switch.index('sed ')] + change_image
         node.sh(switch)
         checks.write_record(cluster.others(node)[0])
@@ -425,7 +421,8 @@ def upgrade(cluster, checks):
         _check_served_certificates(node)
         _wait_for_switch(cluster, checks, node, 'mainstay')
     for node in cluster.nodes:
-        version = json.loads(eventually(lambda: node.kubectl('get --raw /version')))['gitVersion']
+        output = eventually(functools.partial(node.kubectl, 'get --raw /version'))
+        version = json.loads(output)['gitVersion']
         assert version == f'v{KUBERNETES}', (
             f'the API server on {node.name} has the version {version}'
         )
@@ -442,11 +439,10 @@ def rollback(cluster, checks):
     stop, convert = section_blocks(REPLACE, 'Switch back')
     for node in cluster.nodes:
         node.sh(stop)
-        eventually(lambda: require(not node.pids('etcd'), f'the member on {node.name} still runs'))
+        _wait_for_exit(node)
         checks.write_record(cluster.others(node)[0])
-        version = re.search(
-            r'image: .*:(\d+\.\d+)', node.path('/root/etcd.yaml.before').read_text()
-        )[1]
+        manifest = node.path('/root/etcd.yaml.before').read_text()
+        version = re.search(r'image: .*:(\d+\.\d+)', manifest)[1]
         node.sh(substitute(convert, '--storage-version 3.6', f'--storage-version {version}'))
         _wait_for_switch(cluster, checks, node, 'etcd')
 
@@ -459,13 +455,10 @@ def _at_shadow(node, script):
 
 
 def _wait_for_equal(node):
-    eventually(
-        lambda: _at_shadow(
-            node,
-            'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: '
-            '*equal"',
-        )
+    script = (
+        'mainstayctl get /; (mainstayctl status || true) | tee /dev/stderr | grep "Shadow: *equal"'
     )
+    eventually(lambda: _at_shadow(node, script))
 
 
 def shadow_undo(cluster, checks):
@@ -494,7 +487,8 @@ def shadow_undo(cluster, checks):
     assert rolled_out() == good, 'the edit was not reverted'
     first.sh('kubectl delete namespace shop')
     first.sh(f'mainstayctl compaction {first.ctl("put /tick x")["header"]["revision"]}')
-    assert 'backup' in _at_shadow(first, undelete + ' --yes')
+    output = _at_shadow(first, undelete + ' --yes')
+    assert 'backup' in output, f'undelete did not read from the backups:\n{output}'
     assert rolled_out() == good, 'the Deployment was not restored'
 
 
@@ -507,11 +501,10 @@ def shadow_upgrade(cluster, checks):
         f'kubeadm upgrade apply v{KUBERNETES} --yes --patches /etc/kubernetes/patches '
         f'{UPGRADE_FLAGS}; systemctl restart kubelet'
     )
-    eventually(
-        lambda: first.sh(
-            'curl -fs http://127.0.0.1:2381/metrics | grep \'^etcd_cluster_version.*"3.6"} 1\''
-        )
+    check_version = (
+        'curl -fs http://127.0.0.1:2381/metrics | grep \'^etcd_cluster_version.*"3.6"} 1\''
     )
+    eventually(lambda: first.sh(check_version))
     _wait_for_equal(first)
 
 

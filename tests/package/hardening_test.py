@@ -13,9 +13,8 @@ import tempfile
 
 from tests.harness import ROOT, TestCase, binary, main
 
-PROGRAMS = re.search(r'set\(programs (.*)\)', (ROOT / 'deploy/CMakeLists.txt').read_text())[
-    1
-].split()
+INSTALL_RULES = (ROOT / 'deploy/CMakeLists.txt').read_text()
+PROGRAMS = re.search(r'set\(programs (.*)\)', INSTALL_RULES)[1].split()
 # The instructions that can be the target of an indirect call: endbr64, bti c and paciasp.
 LANDING_PADS = [bytes.fromhex(code) for code in ('f30f1efa', '5f2403d5', '3f2303d5')]
 # This program gives the compiler a reason to use each protection.
@@ -97,11 +96,8 @@ def protections(path):
 class HardeningTest(TestCase):
     def setUp(self):
         self.commands = compile_commands()
-        self.instrumented = bool(
-            re.search(
-                r'(?m)^MAINSTAY_SANITIZER:\w+=\w', (build_dir() / 'CMakeCache.txt').read_text()
-            )
-        )
+        cache = (build_dir() / 'CMakeCache.txt').read_text()
+        self.instrumented = bool(re.search(r'(?m)^MAINSTAY_SANITIZER:\w+=\w', cache))
 
     def test_every_program_is_hardened(self):
         optimized = any(re.fullmatch('-O[123s]', word) for word in self.commands[0])
@@ -113,7 +109,7 @@ class HardeningTest(TestCase):
                 self.assertEqual([name for name, present in found.items() if not present], [])
 
     def test_every_source_file_is_compiled_with_the_options(self):
-        """One hardened file, even from another project, is enough to put a symbol into a program."""
+        """One hardened file, even of another project, is enough to put a symbol into a program."""
         required = {'-fstack-protector-strong', '-fstack-clash-protection', '-D_GLIBCXX_ASSERTIONS'}
         required |= set() if self.instrumented else {'-D_FORTIFY_SOURCE=3'}
         self.assertTrue(self.commands)
@@ -156,9 +152,8 @@ class HardeningTest(TestCase):
         self.assertEqual([name for name, present in found.items() if present], [])
 
     def test_the_client_library_replaces_no_function_of_another_library(self):
-        for name in re.search(
-            r'install\(TARGETS (ms_client.*) EXPORT', (ROOT / 'deploy/CMakeLists.txt').read_text()
-        )[1].split():
+        libraries = re.search(r'install\(TARGETS (ms_client.*) EXPORT', INSTALL_RULES)[1].split()
+        for name in libraries:
             (archive,) = (
                 path
                 for top in ('src', 'proto')

@@ -22,15 +22,15 @@ class RecipesTest(TestCase):
         while b'quorum' not in (message := systemd.recv(200)):
             self.assertRegex(message, b'^STATUS=.')
         other.launch()
-        self.assertEqual([systemd.recv(200), systemd.recv(200)], [b'STATUS=', b'READY=1'])
+        self.assertEqual(systemd.recv(200), b'STATUS=')
+        self.assertEqual(systemd.recv(200), b'READY=1')
         self.assertEqual(member.post('kv/put', {'key': 'aw=='})[0], 200)
 
     def test_a_member_has_every_metric_that_the_dashboard_and_alerts_use(self):
         cluster = self.cluster(1)
         (member,) = cluster.members
-        pem = self_signed_certificate(
-            cluster.work, 'member'
-        )  # The TLS metrics exist only if a listener has a certificate.
+        # The TLS metrics exist only if a listener has a certificate.
+        pem = self_signed_certificate(cluster.work, 'member')
         (cluster.work / 'backups').mkdir()
         member.start(
             '--listen-metrics-urls',

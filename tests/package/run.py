@@ -97,6 +97,13 @@ def eventually(script, inside=()):
     )
 
 
+def source_and_target(volume):
+    """Parses a volume, which Compose 1 prints as "source:target", and Compose 2 as a mapping."""
+    if isinstance(volume, str):
+        return volume.split(':')[:2]
+    return volume['source'], volume['target']
+
+
 def needs(*tools):
     missing = [tool for tool in tools if not shutil.which(tool)]
     return unittest.skipIf(missing, f'needs {", ".join(missing)} in the PATH')
@@ -110,8 +117,11 @@ class PackageTest(unittest.TestCase):
         self.work = self.enterContext(tempfile.TemporaryDirectory(prefix='mainstay-package-'))
         self.mount('-t tmpfs -o mode=755 work', self.work)
         self.enterContext(contextlib.chdir(self.work))
-        sh(f"""mkdir build tests; cp -r {ROOT}/deploy .; cp -r {ROOT}/tests/package tests; ln -s {PACKAGES} build
-               rm -rf deploy/compose/{{ca,certs}}; ln -s {ARGS.build} build/release""")
+        sh(
+            f"""mkdir build tests; cp -r {ROOT}/deploy .; cp -r {ROOT}/tests/package tests; """
+            f"""ln -s {PACKAGES} build
+               rm -rf deploy/compose/{{ca,certs}}; ln -s {ARGS.build} build/release"""
+        )
 
     def mount(self, what, where):
         sh(f'mkdir -p {where}; mount {what} {where}')
@@ -146,9 +156,11 @@ class PackageTest(unittest.TestCase):
         """
         chroot = self.debian(ARGS.debian12)
         sh(
-            f"""rm -f /etc/apt/apt.conf.d/docker-clean; echo 'Acquire::Languages "none";' >/etc/apt/apt.conf.d/languages
+            f"""rm -f /etc/apt/apt.conf.d/docker-clean; """
+            f"""echo 'Acquire::Languages "none";' >/etc/apt/apt.conf.d/languages
                apt-get update; apt-get install -y --no-install-recommends systemd
-               apt-get install -y -d /build/package/*_{{amd64,all}}.deb; apt-get install -y -d {' '.join(also_download)}""",
+               apt-get install -y -d /build/package/*_{{amd64,all}}.deb; """
+            f"""apt-get install -y -d {' '.join(also_download)}""",
             chroot,
         )
         self.own_network()
@@ -200,17 +212,22 @@ class PackageTest(unittest.TestCase):
 
     @needs('git', 'gpg', 'gpgv')
     def test_release_command_builds_the_given_commit_and_signs_it(self):
-        """Runs tools/dev release in a small repository, whose tools/package only copies the README."""
+        """Runs tools/dev release in a small repository, whose tools/package copies the README."""
         private = ['env', f'HOME={self.work}', f'GNUPGHOME={self.work}/keys']
         self.addCleanup(sh, 'gpgconf --kill all', private)
         sh(
             f"""rm build/package; mkdir -m 700 keys docs tools tools/commands
                cp {ROOT}/tools/dev tools; cp {ROOT}/tools/commands/release tools/commands
-               gpg --batch --passphrase '' --quick-generate-key signer ed25519; gpg --export >signer.gpg
-               echo 'install -D -t build/package README.md; cd build/package; sha256sum README.md >SHA256SUMS' >tools/package
-               chmod +x tools/package; git init; git config user.name test; git config user.email test@example.com
-               commit() {{ git add CMakeLists.txt README.md docs tools; git commit -m $1; git branch $1; }}
-               echo 'project(mainstay VERSION 1.2.3)' >CMakeLists.txt; echo 3.7.4-mainstay.1.2.3 >README.md; commit undescribed
+               gpg --batch --passphrase '' --quick-generate-key signer ed25519; """
+            f"""gpg --export >signer.gpg
+               echo 'install -D -t build/package README.md; cd build/package; """
+            f"""sha256sum README.md >SHA256SUMS' >tools/package
+               chmod +x tools/package; git init; git config user.name test; """
+            f"""git config user.email test@example.com
+               commit() {{ git add CMakeLists.txt README.md docs tools; git commit -m $1; """
+            f"""git branch $1; }}
+               echo 'project(mainstay VERSION 1.2.3)' >CMakeLists.txt; """
+            f"""echo 3.7.4-mainstay.1.2.3 >README.md; commit undescribed
                echo '## 1.2.3' >docs/changelog.md; commit good
                echo 3.7.4-mainstay.1.2.2 >README.md; commit stale""",
             private,
@@ -243,10 +260,12 @@ class PackageTest(unittest.TestCase):
               before=$(pid)
               test "$(stat -c %U /proc/$before/.)" = mainstay
               mainstayctl defrag; mainstayctl snapshot save /tmp/saved; test $(pid) = $before
-              ls /usr/share/man/man1/mainstay{,ctl,utl}.1.gz /usr/share/bash-completion/completions/mainstayctl
+              ls /usr/share/man/man1/mainstay{,ctl,utl}.1.gz """
+            """/usr/share/bash-completion/completions/mainstayctl
               mainstay gateway start --help
               echo ETCD_LOG_OUTPUTS=systemd/journal >>/etc/default/mainstay
-              dpkg-deb -R build/package/mainstay_*_amd64.deb next; sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next
+              dpkg-deb -R build/package/mainstay_*_amd64.deb next; """
+            """sed -i '/^Version/s/$/.1/' next/DEBIAN/control; dpkg-deb -Znone -b next
               apt-get install -y ./next.deb
               test $(pid) != $before; mainstayctl get greeting | grep hello""",
             inside,
@@ -260,9 +279,11 @@ class PackageTest(unittest.TestCase):
               find /var/lib/mainstay -type f | xargs cksum >sums
               apt-get purge -y mainstay; test ! -e /etc/default/mainstay; id mainstay
               find /var/lib/mainstay -type f | xargs cksum | cmp - sums
-              apt-get install -y ./build/package/mainstay_*_amd64.deb; test "$(systemctl is-active mainstay)" = inactive
+              apt-get install -y ./build/package/mainstay_*_amd64.deb; """
+            """test "$(systemctl is-active mainstay)" = inactive
               systemctl enable --now mainstay
-              apt-get install -y ./build/package/*_{amd64,all}.deb; test "$(systemctl is-active etcd)" = inactive
+              apt-get install -y ./build/package/*_{amd64,all}.deb; """
+            """test "$(systemctl is-active etcd)" = inactive
               etcdctl get greeting | grep hello""",
             inside,
         )
@@ -283,7 +304,8 @@ class PackageTest(unittest.TestCase):
               echo ETCD_DATA_DIR=/var/lib/etcd/default-3.4 >>/etc/default/etcd
               apt-get install -y -o Dpkg::Options::=--force-confold etcd-server etcd-client
               apt-get purge -y mainstay-etcd mainstay; test -d /var/lib/etcd/default/member
-              systemctl is-enabled etcd; systemctl restart etcd; etcdctl get greeting | grep hello""",
+              systemctl is-enabled etcd; systemctl restart etcd; etcdctl get greeting | """
+            """grep hello""",
             inside,
         )
 
@@ -292,7 +314,8 @@ class PackageTest(unittest.TestCase):
         inside = self.booted_debian('etcd-server', 'etcd-client')
         shutil.copy(shutil.which('etcd'), 'root/newer')
         sh(
-            """apt-get install -y etcd-server etcd-client; systemctl stop etcd; rm -r /var/lib/etcd/default
+            """apt-get install -y etcd-server etcd-client; systemctl stop etcd; """
+            """rm -r /var/lib/etcd/default
               mv newer /usr/bin/etcd; systemctl start etcd; etcdctl put greeting hello""",
             inside,
         )
@@ -304,9 +327,11 @@ class PackageTest(unittest.TestCase):
         inside = self.booted_debian('rpm')
         # Debian's RPM database does not know that systemd is installed.
         sh(
-            """apt-get install -y --no-install-recommends rpm; rpm --install --nodeps build/package/*.x86_64.rpm
+            """apt-get install -y --no-install-recommends rpm; """
+            """rpm --install --nodeps build/package/*.x86_64.rpm
               rpm --verify --nodeps mainstay
-              test "$(systemctl is-active mainstay) $(systemctl is-enabled mainstay)" = 'inactive disabled'""",
+              test "$(systemctl is-active mainstay) $(systemctl is-enabled mainstay)" = """
+            """'inactive disabled'""",
             inside,
         )
         self.assertEqual(
@@ -335,8 +360,12 @@ class PackageTest(unittest.TestCase):
     def test_archive_has_programs_that_work_when_extracted_alone_from_etcds_paths(self):
         etcd_version = TAG.partition('-')[0]
         for name in ('etcd', 'etcdctl', 'etcdutl'):
-            sh(f"""mkdir {name}; tar -xzf build/package/etcd-v{TAG}-linux-amd64.tar.gz -C {name} --strip-components=1 \\
-                   etcd-v{etcd_version}-linux-amd64/{name}""")
+            sh(
+                f"""mkdir {name}; """
+                f"""tar -xzf build/package/etcd-v{TAG}-linux-amd64.tar.gz -C {name} """
+                f"""--strip-components=1 \\
+                   etcd-v{etcd_version}-linux-amd64/{name}"""
+            )
         self.assertIn(f'etcd Version: {etcd_version}\n', sh('chroot etcd /etcd --version'))
         self.own_network()
         sh('mkdir etcd/etc; echo 127.0.0.1 localhost >etcd/etc/hosts')
@@ -441,11 +470,15 @@ class PackageTest(unittest.TestCase):
             'rpm': f'*.{cpu}.rpm',
             'image': f'*-image-{arch}',
         }
-        sh(f"""mkdir -p {arch}/{{archive,rpm}}; cd {arch}
+        sh(
+            f"""mkdir -p {arch}/{{archive,rpm}}; cd {arch}
                tar -xzf {PACKAGES}/{names['archive']} -C archive --strip-components=1
-               dpkg-deb -x {PACKAGES}/{names['deb']} deb; dpkg-deb -x {PACKAGES}/{names['deb-etcd']} deb-etcd
+               dpkg-deb -x {PACKAGES}/{names['deb']} deb; """
+            f"""dpkg-deb -x {PACKAGES}/{names['deb-etcd']} deb-etcd
                rpm2archive -n - <{PACKAGES}/{names['rpm']} | tar -x -C rpm
-               skopeo --override-arch {arch} copy oci:{PACKAGES}/image:{TAG} oci:layout:latest; umoci raw unpack --image layout image""")
+               skopeo --override-arch {arch} copy oci:{PACKAGES}/image:{TAG} oci:layout:latest; """
+            f"""umoci raw unpack --image layout image"""
+        )
         return names
 
     def check_artifacts(self, arch, emulator=''):
@@ -572,11 +605,7 @@ class PackageTest(unittest.TestCase):
                 f'docker-daemon:{service["image"]}\n',
                 (ROOT / 'docs/operations/install.md').read_text(),
             )
-            # Compose 1 prints a volume as "source:target", and Compose 2 as a mapping.
-            pairs = [
-                v.split(':')[:2] if isinstance(v, str) else (v['source'], v['target'])
-                for v in service['volumes']
-            ]
+            pairs = map(source_and_target, service['volumes'])
             volumes = {target: os.path.join('volumes', source) for source, target in pairs}
             inside = self.container(name, '4711:4711', volumes)
             settings = {
@@ -590,13 +619,16 @@ class PackageTest(unittest.TestCase):
             }
             self.background(name, [*inside, '/usr/local/bin/etcd'], env=settings)
         eventually(' '.join([*inside, *service['healthcheck']['test'][1:], '--cluster']))
-        curl = (
-            'cd deploy/compose/certs/admin; curl -f --cacert ca.crt https://127.0.0.1:%d/version %s'
-        )
-        own = '--cert client.crt --key client.key'
-        self.assertEqual(
-            [bool(sh(curl % case, check=False)) for case in ((2379, own), (2379, ''), (2380, own))],
-            [True, False, False],
+
+        def gets_version(port, flags):
+            curl = 'cd deploy/compose/certs/admin; curl -f --cacert ca.crt'
+            return bool(sh(f'{curl} https://127.0.0.1:{port}/version {flags}', check=False))
+
+        certificate = '--cert client.crt --key client.key'
+        self.assertTrue(gets_version(2379, certificate), "the client's certificate is refused")
+        self.assertFalse(gets_version(2379, ''), 'a client without a certificate is served')
+        self.assertFalse(
+            gets_version(2380, certificate), "the peer port accepts a client's certificate"
         )
 
     @needs('skopeo', 'umoci', 'kubectl', 'kube-apiserver')
@@ -607,33 +639,31 @@ class PackageTest(unittest.TestCase):
             'build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; '
             'echo secret,admin,1,system:masters >tokens'
         )
-        self.background(
-            'member',
-            self.container('pod', '0:0', {v['mountPath']: v['name'] for v in pod['volumeMounts']})
-            + pod['command'],
-        )
+        volumes = {mount['mountPath']: mount['name'] for mount in pod['volumeMounts']}
+        self.background('member', self.container('pod', '0:0', volumes) + pod['command'])
         for probe in ('startup', 'liveness', 'readiness'):
-            eventually(
-                'curl -f '
-                f'127.0.0.1:{pod["ports"][0]["containerPort"]}{pod[probe + "Probe"]["httpGet"]["path"]}'
-            )
-        self.background(
-            'api',
-            """kube-apiserver --etcd-servers=https://127.0.0.1:2379 --etcd-cafile=ca.crt --etcd-certfile=peer.crt
-            --etcd-keyfile=peer.key --tls-cert-file=peer.crt --tls-private-key-file=peer.key --advertise-address=10.0.0.1
-            --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=../tokens --service-account-issuer=test
-            --service-account-key-file=peer.crt --service-account-signing-key-file=peer.key""".split(),
-            cwd='etcd-certs',
-        )
+            port, path = pod['ports'][0]['containerPort'], pod[probe + 'Probe']['httpGet']['path']
+            eventually(f'curl -f 127.0.0.1:{port}{path}')
+        api_server = """kube-apiserver --etcd-servers=https://127.0.0.1:2379 --etcd-cafile=ca.crt
+            --etcd-certfile=peer.crt --etcd-keyfile=peer.key
+            --tls-cert-file=peer.crt --tls-private-key-file=peer.key --advertise-address=10.0.0.1
+            --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=../tokens
+            --service-account-issuer=test --service-account-key-file=peer.crt
+            --service-account-signing-key-file=peer.key"""
+        self.background('api', api_server.split(), cwd='etcd-certs')
         eventually('curl -fk -H "Authorization: Bearer secret" https://127.0.0.1:6443/readyz')
         self.overlay('/etc', '/etc')
-        sh(f"""kubectl() {{ HOME=$PWD command kubectl -s https://127.0.0.1:6443 --certificate-authority etcd-certs/ca.crt \\
+        sh(
+            f"""kubectl() {{ HOME=$PWD command kubectl -s https://127.0.0.1:6443 """
+            f"""--certificate-authority etcd-certs/ca.crt \\
                             --token secret "$@"; }}
                kubectl -n kube-system create serviceaccount default
                mkdir -p /etc/kubernetes/manifests
-               sed 's/image: .*/image: etcd/' deploy/kubernetes/etcd.yaml >/etc/kubernetes/manifests/etcd.yaml
+               sed 's/image: .*/image: etcd/' deploy/kubernetes/etcd.yaml """
+            f""">/etc/kubernetes/manifests/etcd.yaml
                {documented('Static pod')}
-               cmp deploy/kubernetes/etcd.yaml /etc/kubernetes/manifests/etcd.yaml""")
+               cmp deploy/kubernetes/etcd.yaml /etc/kubernetes/manifests/etcd.yaml"""
+        )
 
     @needs('promtool')
     def test_monitoring(self):

@@ -37,9 +37,8 @@ def definitions():
     """Yields ctest's definition of each test that runs the programs, with SHIPPED as their
     directory.
     """
-    for test in json.loads(run_or_exit('ctest', '--test-dir', BUILD, '--show-only=json-v1'))[
-        'tests'
-    ]:
+    listing = json.loads(run_or_exit('ctest', '--test-dir', BUILD, '--show-only=json-v1'))
+    for test in listing['tests']:
         name, command = test['name'], test.get('command', [])
         # The simulator and the tests of the build take the directory too, but not to run these
         # programs.

@@ -24,7 +24,7 @@ def _table(title, header, rows):
     if not rows:
         return ''
     lines = [[str(cell) for cell in row] for row in [header, *rows]]
-    widths = [max(map(len, column)) for column in zip(*lines)]
+    widths = [max(map(len, column)) for column in zip(*lines, strict=False)]
     return f'\n{title}\n' + ''.join(
         '  '.join(map(str.ljust, line, widths)).rstrip() + '\n' for line in lines
     )
@@ -32,14 +32,10 @@ def _table(title, header, rows):
 
 def scenario_list(scenarios, goals):
     """Returns a table that describes the scenarios and names their goals."""
-    rows = [
-        [
-            s['name'],
-            ', '.join(goal['name'] for goal in goals if s['name'] in goal['scenarios']),
-            s['about'],
-        ]
-        for s in scenarios
-    ]
+    rows = []
+    for scenario in scenarios:
+        its_goals = [goal['name'] for goal in goals if scenario['name'] in goal['scenarios']]
+        rows.append([scenario['name'], ', '.join(its_goals), scenario['about']])
     return _table(f'{len(scenarios)} scenarios', ['scenario', 'goals', 'fault'], rows)
 
 
@@ -52,14 +48,11 @@ def progress(result):
         counts = {'acknowledged_writes': result['acknowledged_writes'], **result['effects']}
         if 'held_disk_calls' in counts:
             counts['held_disk_calls'] = sum(counts['held_disk_calls'].values())
-        return (
-            line
-            + 'safe; '
-            + ', '.join(f'{name.replace("_", " ")}: {count}' for name, count in counts.items())
-        )
-    reasons = result.get('violations', [])[:MAX_VIOLATIONS] + (
-        [result['error']] if 'error' in result else []
-    )
+        effects = ', '.join(f'{name.replace("_", " ")}: {count}' for name, count in counts.items())
+        return f'{line}safe; {effects}'
+    reasons = result.get('violations', [])[:MAX_VIOLATIONS]
+    if 'error' in result:
+        reasons.append(result['error'])
     return line + result['outcome'].upper() + ''.join(f'\n    {reason}' for reason in reasons)
 
 
@@ -68,16 +61,15 @@ def _servers(results):
 
 
 def count_goals(results, goals):
-    """Returns, by server and goal, how many scenarios "met" the goal and how many "ran". An unsafe
-    scenario meets no goal.
+    """Returns, by server and goal, how many scenarios "met" the goal and how many "ran".
+
+    An unsafe scenario meets no goal.
     """
     counts = {server: {} for server in _servers(results)}
     for goal in goals:
         for result in results:
-            if result['scenario'] in goal['scenarios'] and result['outcome'] not in (
-                'not applicable',
-                'cannot run',
-            ):
+            has_run = result['outcome'] not in ('not applicable', 'cannot run')
+            if has_run and result['scenario'] in goal['scenarios']:
                 count = counts[result['server']].setdefault(goal['name'], {'met': 0, 'ran': 0})
                 count['ran'] += 1
                 count['met'] += result.get('goals', {}).get(goal['name'], False)
@@ -192,10 +184,18 @@ def misses(results):
         for name in missed_goals(result)
     ]
     containable = [result for result in results if 'contained' in result.get('goals', {})]
-    return sorted(
-        lines
-        + [f'{name}: more requests failed than on etcd' for name in worse_than_etcd(containable)]
-    )
+    lines += [f'{name}: more requests failed than on etcd' for name in worse_than_etcd(containable)]
+    return sorted(lines)
+
+
+def _goal_rows(results, goals):
+    """Yields a row for each goal that has run, with one count for each server."""
+    counts = count_goals(results, goals)
+    for goal in goals:
+        by_server = [counts[server].get(goal['name']) for server in _servers(results)]
+        if any(by_server):
+            cells = [f'{count["met"]} of {count["ran"]}' if count else '' for count in by_server]
+            yield [goal['name'], *cells, goal['about']]
 
 
 def tables(results, goals):
@@ -203,7 +203,7 @@ def tables(results, goals):
     servers = _servers(results)
     safe = sorted(
         (result for result in results if result['outcome'] == 'safe'),
-        key=lambda r: (r['scenario'], servers.index(r['server'])),
+        key=lambda result: (result['scenario'], servers.index(result['server'])),
     )
     header = [
         'scenario',
@@ -248,22 +248,8 @@ def tables(results, goals):
         ],
         list(map(_cluster_row, safe)),
     )
-    counts = count_goals(results, goals)
-    rows = [
-        [
-            goal['name'],
-            *(
-                '{met} of {ran}'.format(**counts[server][goal['name']])
-                if goal['name'] in counts[server]
-                else ''
-                for server in servers
-            ),
-            goal['about'],
-        ]
-        for goal in goals
-        if any(goal['name'] in c for c in counts.values())
-    ]
-    text += _table('Goals', ['goal', *servers, 'met if'], rows)
+    text += _table('Goals', ['goal', *servers, 'met if'], list(_goal_rows(results, goals)))
     if len(servers) > 1:
-        text += f'\nMore requests failed on Mainstay than on etcd in: {" ".join(worse_than_etcd(safe)) or "no scenario"}\n'
+        worse = ' '.join(worse_than_etcd(safe)) or 'no scenario'
+        text += f'\nMore requests failed on Mainstay than on etcd in: {worse}\n'
     return text

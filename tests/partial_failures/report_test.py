@@ -87,7 +87,8 @@ class ReportTest(unittest.TestCase):
                 contextlib.redirect_stdout(io.StringIO()),
             ):
                 run.run_all('program', [{'name': 'a'}], [], {'mainstay': []}, args, results.append)
-            self.assertEqual((ran.call_count, len(results)), (runs, 1))
+            self.assertEqual(ran.call_count, runs)
+            self.assertEqual(len(results), 1)
 
     def test_a_compared_scenario_runs_on_etcd_too_and_may_fail_only_a_little_more(self):
         args = types.SimpleNamespace(
@@ -116,10 +117,8 @@ class ReportTest(unittest.TestCase):
                     args,
                     results.append,
                 )
-            self.assertEqual(
-                ([result['server'] for result in results], report.misses(results)),
-                (['etcd', 'mainstay'], misses),
-            )
+            self.assertEqual([result['server'] for result in results], ['etcd', 'mainstay'])
+            self.assertEqual(report.misses(results), misses)
 
     def test_exit_status(self):
         run.exit_unless_passed([result('a', 'etcd'), result('b', 'etcd', 'not applicable')])

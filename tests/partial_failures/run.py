@@ -87,10 +87,8 @@ def parse_arguments():
     if args.jobs < 1 or args.fault_seconds < 0:
         parser.error('--jobs and --fault-seconds must be positive')
     if args.quick:
-        args.names, args.fault_seconds = (
-            args.names or QUICK_SCENARIOS,
-            args.fault_seconds or QUICK_FAULT_S,
-        )
+        args.names = args.names or QUICK_SCENARIOS
+        args.fault_seconds = args.fault_seconds or QUICK_FAULT_S
     args.enforce_goals = not args.quick
     args.servers = ['mainstay', 'etcd'] if args.server == 'both' else [args.server]
     args.out = args.out.resolve()
@@ -106,11 +104,8 @@ def check_machine():
         cannot_run(
             'the scenarios create network namespaces, which needs root; run the command with sudo'
         )
-    for program, package in {
-        'ip': 'iproute2',
-        'unshare': 'util-linux',
-        'setsid': 'util-linux',
-    }.items():
+    packages = {'ip': 'iproute2', 'unshare': 'util-linux', 'setsid': 'util-linux'}
+    for program, package in packages.items():
         if not shutil.which(program):
             cannot_run(f'{program} is not in the PATH; install the package {package}')
     done = subprocess.run([*ISOLATE, 'true'], capture_output=True, text=True)
@@ -161,9 +156,8 @@ def run_scenario(command, directory, limit_s, interrupted):
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     log_path = directory / 'scenario.log'
-    if failure := run_step(
-        Step([*ISOLATE, *command, '-dir', directory]), log_path, limit_s, interrupted
-    ):
+    step = Step([*ISOLATE, *command, '-dir', directory])
+    if failure := run_step(step, log_path, limit_s, interrupted):
         return {
             'outcome': 'error',
             'error': f'{failure}\n{log_path.read_text(errors="replace")[-2000:]}',
@@ -260,10 +254,9 @@ def exit_unless_passed(results, misses=()):
     """
     if misses or any(result['outcome'] in ('unsafe', 'error') for result in results):
         sys.exit(1)
-    if lacking := sorted(
-        {result['error'] for result in results if result['outcome'] == 'cannot run'}
-    ):
-        cannot_run('; '.join(lacking))
+    lacking = {result['error'] for result in results if result['outcome'] == 'cannot run'}
+    if lacking:
+        cannot_run('; '.join(sorted(lacking)))
 
 
 def main():

@@ -26,20 +26,14 @@ def bare_root(version):
         partial = root.with_suffix('.partial')
         shutil.rmtree(partial, ignore_errors=True)
         ROOTS.mkdir(parents=True, exist_ok=True)
-        # The mount namespace keeps an interrupted debootstrap from leaving mounts behind.
-        prepare(
-            f'installing Debian {version}',
-            lambda: run_or_exit(
-                'unshare',
-                '--mount',
-                'debootstrap',
-                '--variant=minbase',
-                '--include=ca-certificates',
-                CODENAMES[version],
-                partial,
-                _mirror(),
-            ),
-        )
+
+        def install():
+            # The mount namespace keeps an interrupted debootstrap from leaving mounts behind.
+            command = 'unshare', '--mount', 'debootstrap'
+            options = '--variant=minbase', '--include=ca-certificates'
+            run_or_exit(*command, *options, CODENAMES[version], partial, _mirror())
+
+        prepare(f'installing Debian {version}', install)
         # These files say how this machine reaches the mirror, for example through a proxy.
         shutil.copytree(
             '/etc/apt/apt.conf.d',
@@ -122,11 +116,14 @@ def _console_check(markdown):
     assert examples, 'the README shows no commands with their output'
     script = ''
     for command, output in examples:
-        _, omission, shown = output.rpartition(
-            '...\n'
-        )  # Only the lines after an omission are compared.
+        # Only the lines after an omission are compared.
+        _, omission, shown = output.rpartition('...\n')
         lines = len(shown.splitlines()) if omission else '+1'
-        script += f'{command} >/tmp/output\ntail -n {lines} /tmp/output >/tmp/shown\ndiff - /tmp/shown <<"END"\n{shown}END\n'
+        script += (
+            f'{command} >/tmp/output\n'
+            f'tail -n {lines} /tmp/output >/tmp/shown\n'
+            f'diff - /tmp/shown <<"END"\n{shown}END\n'
+        )
     return script
 
 

@@ -9,7 +9,10 @@ import unittest
 
 from tests.release.gate import run_gate
 
-COMMIT = 'git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -q --allow-empty -m change'
+COMMIT = (
+    'git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false '
+    'commit -q --allow-empty -m change'
+)
 
 
 class GateTest(unittest.TestCase):

@@ -25,9 +25,8 @@ def run(*command, **env):
     Exits with its status if it fails.
     """
     print('$', *command)
-    if status := subprocess.run(
-        list(map(str, command)), cwd=ROOT, env=os.environ | {k: str(v) for k, v in env.items()}
-    ).returncode:
+    environment = os.environ | {name: str(value) for name, value in env.items()}
+    if status := subprocess.run(list(map(str, command)), cwd=ROOT, env=environment).returncode:
         sys.exit(status)
 
 
@@ -55,13 +54,16 @@ def install_etcd34():
     return conda.install('etcd-3.4.16', ['etcd=3.4.16'], ['etcd', 'etcdctl'])
 
 
+def build_etcd(release):
+    """Builds etcd of a release such as "3.5", and returns the path of the binary."""
+    return prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
+
+
 def other_etcd():
     binaries = build_programs()
     run_python('tests/interop/migration.py', 'refused', install_etcd34() / 'etcd', binaries)
     for release in '3.5', '3.6':
-        etcd = (
-            prepare(f'building etcd {release}', lambda: golang.build_other_etcd(release)) / 'etcd'
-        )
+        etcd = build_etcd(release)
         for mode, *arguments in ['single'], ['rolling', 100]:
             run_python('tests/interop/migration.py', mode, etcd, binaries, *arguments)
         run_python(
@@ -69,12 +71,7 @@ def other_etcd():
             build_preset('release', 'damage_store'),
             MAINSTAY_ETCD=etcd,
         )
-    run_python(
-        'tests/interop/migration.py',
-        'newer',
-        prepare('building etcd 3.8', lambda: golang.build_other_etcd('3.8')) / 'etcd',
-        binaries,
-    )
+    run_python('tests/interop/migration.py', 'newer', build_etcd('3.8'), binaries)
     print(
         'The ways in work from etcd 3.5, 3.6 and a downgraded 3.8. '
         'A join to etcd 3.4 or 3.8 is refused.'
@@ -173,11 +170,8 @@ def unpack_promtool():
     """
     directory = ROOT / 'build/suites/promtool'
     if not (directory / 'usr/bin/promtool').exists():
-        package = (
-            'prometheus'
-            if 'VERSION_CODENAME=bookworm' in pathlib.Path('/etc/os-release').read_text()
-            else 'promtool'
-        )
+        is_debian_12 = 'VERSION_CODENAME=bookworm' in pathlib.Path('/etc/os-release').read_text()
+        package = 'prometheus' if is_debian_12 else 'promtool'
         with tempfile.TemporaryDirectory() as download:
             run_or_exit('apt-get', 'update')
             run_or_exit('apt-get', 'download', package, cwd=download)
@@ -269,9 +263,8 @@ def follow_readme(version):
 def conda_forge():
     if not shutil.which('micromamba'):
         cannot_run('the build with conda-forge needs micromamba in the PATH')
-    run(
-        'tools/dev', 'install_dependencies', 'test'
-    )  # The tests run programs that the environment lacks.
+    # The tests run programs that the environment lacks.
+    run('tools/dev', 'install_dependencies', 'test')
     prefix, build = conda.PREFIXES / 'mainstay', ROOT / 'build/conda-forge'
     # Start anew, because the step is about the current versions.
     run('rm', '-rf', prefix, build)

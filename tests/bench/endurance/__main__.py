@@ -41,7 +41,9 @@ def parse_options():
         '--out',
         type=pathlib.Path,
         default=ROOT / 'build/endurance' / time.strftime('%Y%m%d-%H%M%S'),
-        help='a new directory for the data, the logs and the results (default: build/endurance/TIME)',
+        help=(
+            'a new directory for the data, the logs and the results (default: build/endurance/TIME)'
+        ),
     )
     parser.add_argument(
         '--judge',

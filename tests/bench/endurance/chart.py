@@ -37,25 +37,14 @@ def _panel(run, figure):
         logarithmic=bool(figure.control),
     )
     yield text(0, -10, figure.title, 'bold')
-    yield text(
-        PLOT_WIDTH,
-        -10,
-        'the machine' if figure is CONTROL else outcome(run, figure),
-        'quiet',
-        'end',
-    )
+    remark = 'the machine' if figure is CONTROL else outcome(run, figure)
+    yield text(PLOT_WIDTH, -10, remark, 'quiet', 'end')
     for tick in ticks:
-        yield line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + text(
-            -6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end'
-        )
+        label = text(-6, y(tick) + 4, f'{tick:,g}', 'quiet', 'end')
+        yield line([(0, y(tick)), (PLOT_WIDTH, y(tick))], GRID) + label
     for minute in range(0, round(minutes) + 1, math.ceil(round(minutes) / 6)):
-        yield text(
-            PLOT_WIDTH * minute / minutes,
-            PLOT_HEIGHT + 20,
-            str(minute or '0 min'),
-            'quiet',
-            'middle',
-        )
+        x = PLOT_WIDTH * minute / minutes
+        yield text(x, PLOT_HEIGHT + 20, str(minute or '0 min'), 'quiet', 'middle')
     marks = ''.join(
         f'M{PLOT_WIDTH * fault["minute"] / minutes:.1f},{PLOT_HEIGHT + 1}v4'
         for fault in run['fault']
@@ -83,6 +72,6 @@ def draw(run):
             *_panel(run, figure),
             '</g>',
         ]
-    start = run['start'][0]
-    title = f'{run["sample"][-1]["minute"]:.0f} minutes at {start["rate"]:,} writes a second, with {len(run["fault"])} faults'
+    minutes, rate = run['sample'][-1]['minute'], run['start'][0]['rate']
+    title = f'{minutes:.0f} minutes at {rate:,} writes a second, with {len(run["fault"])} faults'
     return image(title, WIDTH, TOP + ROW * math.ceil(len(panels) / 2) - 24, parts)

@@ -19,13 +19,12 @@ def _restart(server, random, take_down):
 
 def make_leader(server, successor):
     request = {'targetID': successor.call('maintenance/status', {})['header']['member_id']}
+
+    def is_accepted(member):
+        return member.post('maintenance/transfer-leadership', request)[0] == 200
+
     # Only the leader accepts the request.
-    server.wait_until(
-        lambda: any(
-            m.post('maintenance/transfer-leadership', request)[0] == 200 for m in server.members
-        ),
-        interval=0.5,
-    )
+    server.wait_until(lambda: any(map(is_accepted, server.members)), interval=0.5)
 
 
 def kill(server, random):
@@ -54,19 +53,15 @@ def freeze(server, random):
 
 
 def move_leader(server, random):
-    successor = next(
-        member
-        for member in random.sample(server.members, len(server.members))
-        if not member.is_leader()
-    )
+    shuffled = random.sample(server.members, len(server.members))
+    successor = next(member for member in shuffled if not member.is_leader())
     make_leader(server, successor)
     return successor
 
 
 def defragment(server, random):
-    member = random.choice(
-        server.members[1:]
-    )  # On the first member, it would hide a leak of disk space.
+    # On the first member, it would hide a leak of disk space.
+    member = random.choice(server.members[1:])
     member.call('maintenance/defragment', {})
     return member
 

@@ -15,12 +15,8 @@ class Records:
         """Appends a record, with the minutes since the first one. Any thread may call it."""
         self._began = self._began or time.monotonic()
         with open(self.path, 'ab', buffering=0) as file:
-            file.write(
-                json.dumps(
-                    {'kind': kind, 'minute': (time.monotonic() - self._began) / 60, **fields}
-                ).encode()
-                + b'\n'
-            )
+            record = {'kind': kind, 'minute': (time.monotonic() - self._began) / 60, **fields}
+            file.write(json.dumps(record).encode() + b'\n')
 
     def read(self):
         """Returns a list of records for each kind. Ignores a partly written last line."""

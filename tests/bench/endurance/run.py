@@ -1,6 +1,4 @@
-"""Drives the cluster, the load, the visitors and the faults, and records a sample every few
-seconds.
-"""
+"""Drives the cluster, the load, the visitors and the faults, and records regular samples."""
 
 import concurrent.futures
 import json
@@ -70,12 +68,12 @@ def sample_member(member, names=METRICS):
     metrics = dict(line.rsplit(' ', 1) for line in Server.get(member, '/metrics').splitlines())
     pid = member.process.pid
     try:
+        memory_kib = proc_number(pid, 'status', 'RssAnon:') + proc_number(pid, 'status', 'VmSwap:')
         return {
             'pid': pid,
             'cpu_seconds': cpu_seconds_of(pid),
             'descriptors': len(os.listdir(f'/proc/{pid}/fd')),
-            'memory': 1024
-            * (proc_number(pid, 'status', 'RssAnon:') + proc_number(pid, 'status', 'VmSwap:')),
+            'memory': 1024 * memory_kib,
             'threads': proc_number(pid, 'status', 'Threads:'),
             'disk': space_bytes_of(member.dir),
             'wal': space_bytes_of(member.wal),

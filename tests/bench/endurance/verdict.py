@@ -73,13 +73,12 @@ class Figure:
         """
         series = [self.values(samples)]
         if self.control:
-            series.append(
-                [
-                    value / sample['control'][self.control]
-                    for sample, value in self.points(samples)
-                    if sample['control']
-                ]
-            )
+            multiples_of_control = [
+                value / sample['control'][self.control]
+                for sample, value in self.points(samples)
+                if sample['control']
+            ]
+            series.append(multiples_of_control)
         return all(grows(values, self.share, self.least) for values in series)
 
 
@@ -132,6 +131,7 @@ def failures(run):
     steady = [sample['members'][STEADY] or {} for sample in samples]
     members = [used for sample in samples for used in sample['members'].values() if used]
     injected = collections.Counter(fault['name'] for fault in run['fault'])
+    planned_writes = start['rate'] * 60 * max(minutes, samples[-1]['minute'])
     found = {
         'kubeload met an error, a lost write or a wrong event': end['load_status'] != 0,
         'an acknowledged write of a visitor is lost': end['lost'] > 0,
@@ -139,8 +139,7 @@ def failures(run):
         'a member replaced a faulty store': any(used.get('repairs') for used in members),
         'the restore drill failed': end['drill_status'] != 0,
         f'{STEADY} did not run all the time': len({used.get('pid') for used in steady}) != 1,
-        'the load did not reach its rate': _total(run, 'writes')
-        < 0.9 * start['rate'] * 60 * max(minutes, samples[-1]['minute']),
+        'the load did not reach its rate': _total(run, 'writes') < 0.9 * planned_writes,
         'too few events arrived': _total(run, 'events') < _total(run, 'writes'),
         'there were too few compactions': _total(run, 'compactions') < minutes,
         'there were too few backups': len(_backups(run)) < minutes,
@@ -155,21 +154,16 @@ def failures(run):
     }
     if _is_long(run):
         found['no backup was pruned'] = _backups(run) == set(samples[-1]['backups'])
-        found[f'{STEADY} was not both leader and follower'] = not {0, 1} <= {
-            used.get('leads') for used in steady
-        }
+        roles = {used.get('leads') for used in steady}
+        found[f'{STEADY} was not both leader and follower'] = not {0, 1} <= roles
         found.update({f'"{figure.title}" grows': figure.grows(samples) for figure in FIGURES})
     return [reason for reason, applies in found.items() if applies]
 
 
 def outcome(run, figure):
-    return (
-        'not judged'
-        if not _is_long(run)
-        else 'GROWS'
-        if figure.grows(run['sample'])
-        else 'levels off'
-    )
+    if not _is_long(run):
+        return 'not judged'
+    return 'GROWS' if figure.grows(run['sample']) else 'levels off'
 
 
 def report(run):
@@ -198,8 +192,8 @@ def report(run):
     ]
     if reasons := failures(run):
         verdict = 'FAILED: ' + '; '.join(reasons)
+    elif _is_long(run):
+        verdict = 'No write was lost, and all figures level off.'
     else:
-        verdict = 'No write was lost, and ' + (
-            'all figures level off.' if _is_long(run) else 'the run is too short to judge growth.'
-        )
+        verdict = 'No write was lost, and the run is too short to judge growth.'
     return '\n'.join([*(f'| {" | ".join(row)} |' for row in rows), '', ', '.join(totals), verdict])

@@ -88,9 +88,7 @@ class Visitors:
 
     def lost_writes(self, member):
         """Returns the number of acknowledged writes to the ledger that the member lacks."""
-        stored = member.call(
-            'kv/range', {'key': encode(LEDGER), 'range_end': encode(LEDGER + '~')}
-        ).get('kvs', [])
-        return len(
-            self.acknowledged - {pair['key'] for pair in stored if pair['value'] == pair['key']}
-        )
+        request = {'key': encode(LEDGER), 'range_end': encode(LEDGER + '~')}
+        stored = member.call('kv/range', request).get('kvs', [])
+        intact = {pair['key'] for pair in stored if pair['value'] == pair['key']}
+        return len(self.acknowledged - intact)

@@ -74,7 +74,9 @@ def parse_options():
         '--out',
         type=pathlib.Path,
         default=ROOT / 'build/scale' / time.strftime('%Y%m%d-%H%M%S'),
-        help='the directory for the data and the results; a run that it already has is only reported',
+        help=(
+            'the directory for the data and the results; a run that it already has is only reported'
+        ),
     )
     options = parser.parse_args()
     if min(options.size, options.values, options.rate) <= 0 or not 0 < options.turnover <= 1:
@@ -98,27 +100,28 @@ def measure(options, binary, plan, records):
         try:
             replay(bench, binary.resolve(), plan, records)
         except (AssertionError, OSError, RuntimeError):
-            traceback.print_exc()  # The verdict says that the run has not finished, and the chart shows how far it came.
+            # The verdict says that the run has not finished, and the chart shows how far it came.
+            traceback.print_exc()
 
 
 def main():
     options = parse_options()
-    plan = (
-        QUICK
-        if options.quick
-        else Plan(
+    if options.quick:
+        plan = QUICK
+    else:
+        plan = Plan(
             **{field.name: getattr(options, field.name) for field in dataclasses.fields(Plan)}
         )
-    )
     if not options.bin:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
         options.bin = prepare(
             'building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')
         )
+    binaries = {OURS: options.bin / 'mainstay'}
+    if options.etcd:
+        binaries[ETCD] = options.etcd
     runs = {}
-    for name, binary in (
-        {OURS: options.bin / 'mainstay'} | ({ETCD: options.etcd} if options.etcd else {})
-    ).items():
+    for name, binary in binaries.items():
         records = Records(options.out / name / 'records.jsonl')
         if not records.path.exists():
             measure(options, binary, plan, records)

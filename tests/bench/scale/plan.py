@@ -7,7 +7,9 @@ PROFILES = {10_000: (300_000, 150, 3), 30_000: (600_000, 300, 5), 100_000: (900_
 EVENT_TTL_S, COMPACTION_S, LIST_S, SAMPLE_S = 3660, 300, 375, 5
 EVENTS_PER_POD, WRITES_PER_POD, WRITES_PER_NODE_SECOND = 5, 20.4, 0.103
 MEAN_WRITE_BYTES = 4200
-TTL_SHARE = 0.92  # An Event's TTL as a share of the run. The leader is killed early enough for a restarted TTL to end.
+# An Event's TTL as a share of the run. The leader is killed early enough for a restarted TTL to
+# end.
+TTL_SHARE = 0.92
 
 
 @dataclasses.dataclass
@@ -22,7 +24,9 @@ class Plan:
     rate: float
     clock: float
     minutes: float = 0
-    turnover: float = 1  # The share of the Events that expire and are replaced. The leases of the others outlast the run.
+    # The share of the Events that expire and are replaced. The leases of the others outlast the
+    # run.
+    turnover: float = 1
 
     def __post_init__(self):
         self.full_minutes = EVENT_TTL_S / self.clock / TTL_SHARE / 60
@@ -55,11 +59,9 @@ class Plan:
         compresses.
         """
         history = 2 * COMPACTION_S / self.clock * self.writes_per_second * 6000
-        return 3 * (
-            1e9
-            + 2
-            * (350 * self.keys + self.values * (20_000 * self.pods + 500 * self.events + history))
-        )
+        value_bytes = self.values * (20_000 * self.pods + 500 * self.events + history)
+        member_bytes = 1e9 + 2 * (350 * self.keys + value_bytes)
+        return 3 * member_bytes
 
     def kubeload_flags(self):
         # Fewer writes and a shorter TTL must sustain the same number of Events, so one write

@@ -49,25 +49,15 @@ def renew(member, records):
         began, error = time.monotonic(), None
         try:
             # A write that has failed may have been applied, so a later revision is no conflict.
-            response = json.loads(
-                harness.post_on(
-                    connection,
-                    'kv/txn',
-                    {
-                        'compare': [
-                            {
-                                'key': key,
-                                'target': 'MOD',
-                                'result': 'GREATER',
-                                'mod_revision': revision - 1,
-                            }
-                        ],
-                        'success': [
-                            {'request_put': {'key': key, 'value': harness.encode(f'{began:500}')}}
-                        ],
-                    },
-                )
-            )
+            compare = {
+                'key': key,
+                'target': 'MOD',
+                'result': 'GREATER',
+                'mod_revision': revision - 1,
+            }
+            put = {'key': key, 'value': harness.encode(f'{began:500}')}
+            request = {'compare': [compare], 'success': [{'request_put': put}]}
+            response = json.loads(harness.post_on(connection, 'kv/txn', request))
             assert response.get('succeeded'), response
             revision = int(response['header']['revision'])
         except (AssertionError, OSError, http.client.HTTPException) as failure:
@@ -116,33 +106,31 @@ class Incidents:
 
     def wait_until(self, condition, member):
         def poll():
-            assert member.is_running() and not self.canceled.is_set(), (
-                f'the load or {member.name} has ended:\n{member.log_tail()}'
-            )
+            assert member.is_running(), f'{member.name} has ended:\n{member.log_tail()}'
+            assert not self.canceled.is_set(), f'the load has ended:\n{member.log_tail()}'
             return condition()
 
         return harness.wait_until(poll, member.log_tail, timeout=CATCH_UP_S, interval=0.2)
 
     def insist(self, path, request):
-        """Repeats a change of the membership, which the cluster refuses shortly after another one."""
-        return self.wait_until(
-            lambda: (reply := self.steady.post(path, request))[0] == 200 and json.loads(reply[1]),
-            self.steady,
-        )
+        """Repeats a membership change, which the cluster refuses shortly after another one."""
+
+        def attempt():
+            status, body = self.steady.post(path, request)
+            return status == 200 and json.loads(body)
+
+        return self.wait_until(attempt, self.steady)
 
     def catch_up(self, member, name, *flags):
+        def has_caught_up():
+            return revision_of(self.steady) - revision_of(member) < self.plan.writes_per_second
+
         with self.timed(name) as facts:
             member.launch(*flags)
             self.wait_until(lambda: harness.READY in member.log(), member)
-            self.wait_until(
-                lambda: (
-                    revision_of(self.steady) - revision_of(member) < self.plan.writes_per_second
-                ),
-                member,
-            )
-            facts['snapshot'] = '\netcd_network_snapshot_receive_success{' in Server.get(
-                member, '/metrics'
-            )
+            self.wait_until(has_caught_up, member)
+            metrics = Server.get(member, '/metrics')
+            facts['snapshot'] = '\netcd_network_snapshot_receive_success{' in metrics
 
     def follower(self):
         return next(member for member in self.server.members[1:] if not member.is_leader())
@@ -172,9 +160,8 @@ class Incidents:
         member.kill()
         self.insist('cluster/member/remove', {'ID': old})
         shutil.rmtree(member.dir)
-        new = self.insist('cluster/member/add', {'peerURLs': [member.peer_url], 'isLearner': True})[
-            'member'
-        ]['ID']
+        learner = {'peerURLs': [member.peer_url], 'isLearner': True}
+        new = self.insist('cluster/member/add', learner)['member']['ID']
         self.catch_up(member, 'join', '--initial-cluster-state=existing')
         self.insist('cluster/member/promote', {'ID': new})
 

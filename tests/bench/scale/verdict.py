@@ -26,12 +26,10 @@ def compactions(run):
     """Returns the spans in which the first member compacted, rounded outward to samples."""
     spans, began = [], None
     for before, after in itertools.pairwise(_samples(run)):
-        if began is None and after['members'][0]['compacted'] > before['members'][0]['compacted']:
+        earlier, later = before['members'][0], after['members'][0]
+        if began is None and later['compacted'] > earlier['compacted']:
             began = before['minute']
-        if (
-            began is not None
-            and after['members'][0]['compactions'] > before['members'][0]['compactions']
-        ):
+        if began is not None and later['compactions'] > earlier['compactions']:
             spans.append((began, after['minute']))
             began = None
     return spans + ([] if began is None else [(began, run['sample'][-1]['minute'])])
@@ -40,23 +38,24 @@ def compactions(run):
 def series(run):
     """Returns pairs of a minute and a value for each figure that must level off."""
     spans = compactions(run)
+
+    def compaction_age(_, sample):
+        minute = sample['minute']
+        return sum(60 * (minute - began) for began, ended in spans if began < minute <= ended)
+
+    def expiry_backlog(_, sample):
+        return max(used.get('expiry_backlog', 0) for used in sample['members'])
+
     figures = {
         'Keys, millions': lambda used, _: used['keys'] / 1e6,
         'Memory, GB': lambda used, _: used['memory'] / 1e9,
         'Data directory, GB': lambda used, _: used['disk'] / 1e9,
         'Garbage, GB': lambda used, _: (used['size'] - used['in_use']) / 1e9,
-        'Age of the running compaction, s': lambda _, sample: sum(
-            60 * (sample['minute'] - began)
-            for began, ended in spans
-            if began < sample['minute'] <= ended
-        ),
+        'Age of the running compaction, s': compaction_age,
     }
-    if any(
-        'expiry_backlog' in sample['members'][0] for sample in run['sample']
-    ):  # etcd has no such metric.
-        figures['Expired leases that wait'] = lambda _, sample: max(
-            used.get('expiry_backlog', 0) for used in sample['members']
-        )
+    # etcd has no such metric.
+    if any('expiry_backlog' in sample['members'][0] for sample in run['sample']):
+        figures['Expired leases that wait'] = expiry_backlog
     return {
         title: [(sample['minute'], read(sample['members'][0], sample)) for sample in _samples(run)]
         for title, read in figures.items()
@@ -68,9 +67,8 @@ def renewals_by_phase(run):
 
     Those that overlap the election count only there.
     """
-    phases = {incident['name']: [span(incident)] for incident in run['incident']} | {
-        'compaction': compactions(run)
-    }
+    phases = {incident['name']: [span(incident)] for incident in run['incident']}
+    phases['compaction'] = compactions(run)
     # In a steady state, as many Events are created as expire.
     phases['mass expiry'] = [
         (before['minute'], after['minute'])
@@ -85,7 +83,9 @@ def renewals_by_phase(run):
             for name, spans in phases.items()
             if any(began <= last and first <= ended for began, ended in spans)
         ]
-        for name in ['election'] if 'election' in names else names or ['ordinary load']:
+        if 'election' in names:
+            names = ['election']
+        for name in names or ['ordinary load']:
             found.setdefault(name, []).append(renewal)
     return found
 
@@ -119,7 +119,7 @@ def failures(run):
         'the stopped follower needed a snapshot': incidents.get('catch-up', {}).get('snapshot'),
         'a leader-election write failed': any(renewal['error'] for renewal in renewals),
         'a compaction outlasted its interval': any(
-            60 * (b - a) > COMPACTION_S / plan.clock for a, b in compactions(run)
+            60 * (ended - began) > COMPACTION_S / plan.clock for began, ended in compactions(run)
         ),
     }
     if plan.minutes >= FEWEST_MINUTES:
@@ -141,11 +141,25 @@ def failures(run):
 def _costs(run):
     """Yields a line for each figure that was measured without other requests."""
     plan, used = Plan(**run['start'][0]['plan']), run['sample'][0]['members'][-1]
-    yield f'All memory of a follower at the start: {used["memory"] / used["keys"]:.0f} bytes for each key'
+    bytes_per_key = used['memory'] / used['keys']
+    yield f'All memory of a follower at the start: {bytes_per_key:.0f} bytes for each key'
     for alone in run['alone']:
-        yield f'A list of all pods: {alone["list"]["Time, ms"]:,.0f} ms, and {alone["list"]["CPU time, ms"]:,.0f} ms of CPU time'
+        list_ms, cpu_ms = alone['list']['Time, ms'], alone['list']['CPU time, ms']
+        yield f'A list of all pods: {list_ms:,.0f} ms, and {cpu_ms:,.0f} ms of CPU time'
         for name, rate in alone['capacity'].items():
-            yield f'{name}: {rate:,.0f} versions a second; the profile without factors needs {plan.real_changes_per_second:,.0f}'
+            yield (
+                f'{name}: {rate:,.0f} versions a second; '
+                f'the profile without factors needs {plan.real_changes_per_second:,.0f}'
+            )
+
+
+def _phase_row(name, duration, renewals):
+    failed = sum(bool(renewal['error']) for renewal in renewals)
+    longest = max(renewal['seconds'] for renewal in renewals)
+    return (
+        f'| {name} | {duration} | {len(renewals):,} | {failed} | '
+        f'{1000 * _p99(renewals):,.0f} | {1000 * longest:,.0f} |'
+    )
 
 
 def report(run):
@@ -160,6 +174,15 @@ def report(run):
         for name, seconds in sorted(last['threads'].items())
     }
     reasons = failures(run)
+    phase_rows = [
+        _phase_row(name, took.get(name, ''), renewals)
+        for name, renewals in renewals_by_phase(run).items()
+    ]
+    ranges = [
+        f'{title}: {min(values):.3g} to {max(values):.3g}, median {statistics.median(values):.3g}'
+        for title, values in figures.items()
+    ]
+    busy = ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01)
     return '\n'.join(
         [
             str(Plan(**run['start'][0]['plan'])),
@@ -167,20 +190,10 @@ def report(run):
             '',
             '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |',
             '|---' * 6 + '|',
-            *(
-                f'| {name} | {took.get(name, "")} | {len(some):,} | '
-                f'{sum(bool(each["error"]) for each in some)} | {1000 * _p99(some):,.0f} | '
-                f'{1000 * max(each["seconds"] for each in some):,.0f} |'
-                for name, some in renewals_by_phase(run).items()
-            ),
+            *phase_rows,
             '',
-            *(
-                f'{title}: {min(values):.3g} to {max(values):.3g}, '
-                f'median {statistics.median(values):.3g}'
-                for title, values in figures.items()
-            ),
-            'Busy threads: '
-            + ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01),
+            *ranges,
+            f'Busy threads: {busy}',
             *_costs(run),
             'FAILED: ' + '; '.join(reasons) if reasons else 'The run has passed.',
         ]

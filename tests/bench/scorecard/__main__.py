@@ -7,6 +7,7 @@ has a failure.
 
 import argparse
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -57,12 +58,8 @@ def run_trial(trial, candidate, part):
             for load, figures in trial(candidate):
                 say(f'  {time.strftime("%X")} {candidate.name}: {load}')
                 for figure, value in figures.items():
-                    runs = (
-                        part['loads']
-                        .setdefault(load, {})
-                        .setdefault(figure, {})
-                        .setdefault(candidate.name, [])
-                    )
+                    by_server = part['loads'].setdefault(load, {}).setdefault(figure, {})
+                    runs = by_server.setdefault(candidate.name, [])
                     runs.append(value if value == KILLED else float(f'{value:.4g}'))
                 if candidate.name == OURS and KILLED in figures.values():
                     part['failures'].append([OURS, f'{load}: the member was killed'])
@@ -108,31 +105,19 @@ def measure_part(trials, bench, servers, options):
 
 def find_servers(options):
     """Returns the binaries by name. Builds Mainstay and etcd unless the command line names them."""
-    servers = {OURS: None, ETCD: None} | {
-        name: pathlib.Path(path).resolve() for name, path in options.servers
-    }
+    servers = {OURS: None, ETCD: None}
+    servers |= {name: pathlib.Path(path).resolve() for name, path in options.servers}
     if not servers[OURS]:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
-        servers[OURS] = (
-            prepare(
-                'building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')
-            )
-            / 'mainstay'
+        binaries = prepare(
+            'building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')
         )
+        servers[OURS] = binaries / 'mainstay'
     if not servers[ETCD]:
         # golang.build_etcd() turns off inlining, so its binary would be unfair to measure.
         servers[ETCD] = ROOT / 'build/benchmarks/etcd'
-        prepare(
-            'building etcd',
-            lambda: golang.go(
-                golang.MODULE,
-                'build',
-                '-buildvcs=false',
-                '-o',
-                servers[ETCD],
-                golang.ETCD_COMMANDS['etcd'],
-            ),
-        )
+        build = 'build', '-buildvcs=false', '-o', servers[ETCD], golang.ETCD_COMMANDS['etcd']
+        prepare('building etcd', lambda: golang.go(golang.MODULE, *build))
     return servers
 
 
@@ -198,9 +183,8 @@ def main():
         path.parent.mkdir(parents=True, exist_ok=True)
         with Bench(options.dir, options.binaries) as bench:
             for name in options.only:
-                results[name] = prepare(
-                    name, lambda: measure_part(PARTS[name], bench, servers, options)
-                )
+                measure = functools.partial(measure_part, PARTS[name], bench, servers, options)
+                results[name] = prepare(name, measure)
                 results = {name: results[name] for name in PARTS if name in results}
                 pages.save_results(path, results)
     selected = {name: results[name] for name in options.only if name in results}

@@ -135,9 +135,8 @@ def usage(server):
 
 def revision_of(member):
     """Returns the revision that the member has applied."""
-    return int(
-        member.call('kv/range', {'key': encode('none'), 'serializable': True})['header']['revision']
-    )
+    response = member.call('kv/range', {'key': encode('none'), 'serializable': True})
+    return int(response['header']['revision'])
 
 
 @contextlib.contextmanager

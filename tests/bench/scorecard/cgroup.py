@@ -39,9 +39,8 @@ class MemoryCgroup(contextlib.ExitStack):
             if not self._v1:
                 self._enable_controller(parent)
             self._dir = self._make_child(parent, 'member')
-            (self._dir / ('memory.limit_in_bytes' if self._v1 else 'memory.max')).write_text(
-                str(limit)
-            )
+            limit_file = self._dir / ('memory.limit_in_bytes' if self._v1 else 'memory.max')
+            limit_file.write_text(str(limit))
             swap = self._dir / ('memory.swappiness' if self._v1 else 'memory.swap.max')
             if swap.exists():  # A kernel without swap lacks the file.
                 swap.write_text('0')

@@ -10,7 +10,10 @@ COLORS = {AHEAD: '#0969da', TIE: '#818b98', BEHIND: '#c4622d'}
 
 
 def _bar(y, length, color, x=LEFT):
-    return f'<rect x="{x:.0f}" y="{y}" width="{max(1, length):.0f}" height="{THICKNESS}" fill="{color}"/>'
+    return (
+        f'<rect x="{x:.0f}" y="{y}" width="{max(1, length):.0f}" '
+        f'height="{THICKNESS}" fill="{color}"/>'
+    )
 
 
 def draw(rows):

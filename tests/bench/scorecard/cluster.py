@@ -13,9 +13,8 @@ WRITES_PER_SECOND = 500
 
 def idle(candidate):
     with candidate.start(members=3) as server:
-        time.sleep(
-            candidate.seconds(7)
-        )  # Members open the last connections to each other after five seconds.
+        # Members open the last connections to each other after five seconds.
+        time.sleep(candidate.seconds(7))
         with usage(server) as used:
             time.sleep(candidate.seconds(5))
         yield (

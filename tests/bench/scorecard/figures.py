@@ -50,7 +50,9 @@ class Row:
             ours, theirs = [ours.count(KILLED)], [theirs.count(KILLED)]
         elif self.figure.endswith('/s'):
             ours, theirs = theirs, ours
-        return AHEAD if max(ours) < min(theirs) else BEHIND if min(ours) > max(theirs) else TIE
+        if max(ours) < min(theirs):
+            return AHEAD
+        return BEHIND if min(ours) > max(theirs) else TIE
 
     def ratios(self, other=ETCD):
         """Returns the ratios to show.

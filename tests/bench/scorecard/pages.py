@@ -63,8 +63,7 @@ def tally(rows, other=ETCD):
     failed = f' Runs of {counts[UNKNOWN]} failed.' if counts[UNKNOWN] else ''
     return (
         f'Of {len(rows)} figures, Mainstay is ahead of {other} in {counts[AHEAD]}, '
-        f'tied in {counts[TIE]} and behind in '
-        f'{counts[BEHIND]}.{failed}'
+        f'tied in {counts[TIE]} and behind in {counts[BEHIND]}.{failed}'
     )
 
 
@@ -75,27 +74,21 @@ def conditions(results):
     """
     groups = collections.defaultdict(list)
     for name, part in results.items():
-        groups[
-            part['date'],
-            part['versions'][OURS],
-            part['versions'][ETCD],
-            part['machine'],
-            str(part['runs']),
-        ].append(name)
-    return report.table(
-        ['Parts', 'Date', OURS, ETCD, 'Machine', 'Runs'],
-        [
-            [', '.join(names) if len(groups) > 1 else 'all', *group]
-            for group, names in groups.items()
-        ],
-    )
+        versions = part['versions']
+        group = part['date'], versions[OURS], versions[ETCD], part['machine'], str(part['runs'])
+        groups[group].append(name)
+
+    rows = [
+        [', '.join(names) if len(groups) > 1 else 'all', *group] for group, names in groups.items()
+    ]
+    return report.table(['Parts', 'Date', OURS, ETCD, 'Machine', 'Runs'], rows)
 
 
 def part_block(part):
-    failed = any(server in (OURS, ETCD) for server, _ in part['failures'])
-    return table(rows_of(part)) + (
-        '\n\n**Some runs of this part failed.** The results file has the reasons.' if failed else ''
-    )
+    block = table(rows_of(part))
+    if any(server in (OURS, ETCD) for server, _ in part['failures']):
+        block += '\n\n**Some runs of this part failed.** The results file has the reasons.'
+    return block
 
 
 def render(results):

@@ -100,12 +100,11 @@ def large_reads(candidate, server):
         first = time_lists(server, 0)
     yield 'First list of 1 GB after a restart', first | {'Memory, MB': used['anonymous_mb']}
     yield 'Paged list of 1 GB', time_lists(server, 0, **PAGED)
-    for seed, (load, flags) in enumerate(
-        {
-            'Point reads of old pods': {'streams': 10},
-            'Point reads of old pods, one client': ONE,
-        }.items()
-    ):
+    point_reads = {
+        'Point reads of old pods': {'streams': 10},
+        'Point reads of old pods, one client': ONE,
+    }
+    for seed, (load, flags) in enumerate(point_reads.items()):
         result = server.load(
             work='get-listed', seconds=candidate.seconds(1), seed=seed, **PODS, **flags
         )
@@ -162,11 +161,9 @@ def find_kube(options):
 
 def api_server(kube, server):
     """Starts a kube-apiserver on the store, for use in a `with` statement."""
-    work, port, pki = (
-        server.bench.dir / 'apiserver',
-        server.cluster.reserve_port(),
-        server.bench.certificates(),
-    )
+    work = server.bench.dir / 'apiserver'
+    port = server.cluster.reserve_port()
+    pki = server.bench.certificates()
     tls = pki / 'ca.crt', pki / 'client.crt', pki / 'client.key'
     return contextlib.closing(
         ApiServer(kube, work, f'https://{server.leader.address}', port, tls=tls)
@@ -186,12 +183,8 @@ def api_server_start(candidate):
             server.wait_until(
                 lambda: api.call('GET', '/api/v1/pods', query=cached)[0] == 200, interval=0.05
             )
-        pods = (
-            1
-            + api.call('GET', '/api/v1/pods', query={'limit': 1})[1]['metadata'][
-                'remainingItemCount'
-            ]
-        )
+        _, first_page = api.call('GET', '/api/v1/pods', query={'limit': 1})
+        pods = 1 + first_page['metadata']['remainingItemCount']
         assert pods == candidate.count(50_000), f'the API server has {pods} pods'
         yield (
             'An API server starts on 50,000 pods',

@@ -40,7 +40,10 @@ NO_FOLLOW_UPS = '--watch-follow-up-notifications=false'
 # fails the command.
 SKIPPED_UPSTREAM = [
     r'TestWatch/WatchResync/compact=0/.*sendInitialEvents=true,_RV=beforeResync',
-    r'TestLists/ListFromCacheSnapshot=\w+/List/test_List_with_limit_at_resource_version_0(_match=NotOlderThan)?',
+    (
+        r'TestLists/ListFromCacheSnapshot=\w+/List/'
+        r'test_List_with_limit_at_resource_version_0(_match=NotOlderThan)?'
+    ),
 ]
 # The tests that allow the server only a fixed time, so that they also fail against etcd on a busy
 # machine. Each of them gets up to ATTEMPTS attempts.
@@ -84,9 +87,10 @@ class Suite:
         }
         # A binary that panics or hangs does not reach its last line, and leaves tests without a
         # result.
-        if not re.search(r'^(PASS|FAIL)$', text, re.MULTILINE) or (failure or '').startswith(
-            'exit'
-        ) != ('FAIL' in results.values()):
+        has_last_line = re.search(r'^(PASS|FAIL)$', text, re.MULTILINE)
+        exited_with_error = (failure or '').startswith('exit')
+        has_failed_test = 'FAIL' in results.values()
+        if not has_last_line or exited_with_error != has_failed_test:
             sys.exit(
                 f'{text[-4000:]}\nThe tests of {self.name} ended abnormally ({failure}). '
                 f'The log is {log}.'
@@ -110,9 +114,8 @@ class Suite:
                         f'-{name}', f'-test.run=^{name}$', server_flags=server_flags
                     )[1]
         for name, result in results.items():
-            if result == 'SKIP' and not any(
-                re.fullmatch(pattern, name) for pattern in SKIPPED_UPSTREAM
-            ):
+            may_skip = any(re.fullmatch(pattern, name) for pattern in SKIPPED_UPSTREAM)
+            if result == 'SKIP' and not may_skip:
                 results[name] = 'FAIL'
             if results[name] == 'FAIL':
                 print(f'--- {result}: {name}; see {log}')
@@ -136,15 +139,14 @@ class Suite:
         ]
         # The test writes up to twice between the read that it takes the expected revision from and
         # this list.
-        if (
-            len(failed) != len(revisions)
-            or any(actual - expected not in (1, 2) for expected, actual in revisions)
-            or any(
-                not name.endswith('/Non-consistent_request_after_consistent_read')
-                for name in failed
-            )
-            or ('FAIL' in results.values() and not failed)
-        ):
+        only_newer_revisions = len(failed) == len(revisions) and all(
+            actual - expected in (1, 2) for expected, actual in revisions
+        )
+        only_known_subtest = all(
+            name.endswith('/Non-consistent_request_after_consistent_read') for name in failed
+        )
+        failed_elsewhere = 'FAIL' in results.values() and not failed
+        if not only_newer_revisions or not only_known_subtest or failed_elsewhere:
             sys.exit(
                 f'{text[-4000:]}\nWith follow-up notifications, ConsistentList fails in a new way. '
                 f'The log is {log}.'
@@ -177,9 +179,8 @@ def check_packages(suites, args):
     results = []
     with concurrent.futures.ThreadPoolExecutor(len(suites)) as pool:
         try:
-            for suite, found in zip(
-                suites, pool.map(lambda suite: check_package(suite, args), suites)
-            ):
+            outcomes = pool.map(lambda suite: check_package(suite, args), suites)
+            for suite, found in zip(suites, outcomes, strict=True):
                 print(f'{suite.name}: {summarize(found.items())}')
                 results += found.items()
         finally:
@@ -227,9 +228,10 @@ def main():
     if args.etcd:
         binary = prepare('building etcd', golang.build_etcd) / 'etcd'
     else:
-        binary = (
-            args.bin or prepare('building Mainstay', lambda: build_preset('release', 'mainstay'))
-        ).resolve() / 'mainstay'
+        directory = args.bin or prepare(
+            'building Mainstay', lambda: build_preset('release', 'mainstay')
+        )
+        binary = directory.resolve() / 'mainstay'
     OUT.mkdir(parents=True, exist_ok=True)
     suites = prepare("building Kubernetes' tests", lambda: [Suite(name, binary) for name in names])
     results = prepare('testing', lambda: check_packages(suites, args))

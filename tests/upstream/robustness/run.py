@@ -22,9 +22,8 @@ HERE = pathlib.Path(__file__).resolve().parent
 WORK = ROOT / 'build/robustness'
 RESULTS = WORK / 'results'
 ATTEMPTS = 5  # How often a scenario may run if the machine is too slow for its traffic.
-TIMEOUT_S = (
-    600  # The suite allows one minute for the fault and five minutes for the linearizability check.
-)
+# The suite allows one minute for the fault and five minutes for the linearizability check.
+TIMEOUT_S = 600
 # Runs a command in new namespaces. The suite uses fixed ports, and the kernel ends all its members
 # when it exits.
 ISOLATED = [
@@ -52,11 +51,8 @@ class Suite:
             golang.go(HERE, 'list', '-m', '-f', '{{.Dir}}', 'go.etcd.io/etcd/tests/v3').strip()
         )
         overlay = WORK / 'overlay.json'
-        overlay.write_text(
-            json.dumps(
-                {'Replace': {str(HERE / 'main_test.go'): str(upstream / 'robustness/main_test.go')}}
-            )
-        )
+        replace = {str(HERE / 'main_test.go'): str(upstream / 'robustness/main_test.go')}
+        overlay.write_text(json.dumps({'Replace': replace}))
         program = golang.build_tests(HERE, '.', WORK / 'robustness.test', f'-overlay={overlay}')
         (WORK / 'etcd').unlink(missing_ok=True)
         (WORK / 'etcd').symlink_to(server)  # The suite starts a binary of this name.
@@ -171,9 +167,8 @@ def find_server(arguments):
 def main():
     arguments = parse_arguments()
     for number in signal.SIGTERM, signal.SIGINT:
-        signal.signal(
-            number, lambda number, _: sys.exit(128 + number)
-        )  # subprocess.run() then kills its child.
+        # subprocess.run() then kills its child.
+        signal.signal(number, lambda number, _: sys.exit(128 + number))
     probe = subprocess.run([*ISOLATED, 'true'], env={'PATH': PATH}, capture_output=True, text=True)
     if probe.returncode != 0:
         cannot_run(
@@ -197,10 +192,8 @@ def main():
         for number in range(arguments.rounds)
         for name in names
     ]
-    failed, too_slow = (
-        [name for name, got in outcomes if got is verdict]
-        for verdict in (Verdict.FAILED, Verdict.TOO_SLOW)
-    )
+    failed = [name for name, verdict in outcomes if verdict is Verdict.FAILED]
+    too_slow = [name for name, verdict in outcomes if verdict is Verdict.TOO_SLOW]
     if failed:
         sys.exit(f'{len(failed)} of {len(outcomes)} scenarios failed: {" ".join(failed)}')
     if too_slow:

@@ -20,9 +20,8 @@ VIOLATION = 'linearization: Failure: illegal'
 class Verdict(enum.Enum):
     PASSED = 'passed'
     FAILED = 'FAILED'
-    TOO_SLOW = (
-        'no verdict'  # Nothing was wrong, but there was less traffic than the suite requires.
-    )
+    # Nothing was wrong, but there was less traffic than the suite requires.
+    TOO_SLOW = 'no verdict'
 
 
 def judge(status, log, planted=False, is_etcd=False):

@@ -21,9 +21,9 @@ UNFINISHED = '    main_test.go:1: linearization: Timeout\n'
 
 class VerdictTest(unittest.TestCase):
     def test_a_complete_run_passes(self):
-        self.assertEqual(
-            judge(0, GOOD), (Verdict.PASSED, 'Kill, 900 successful and 9 failed requests')
-        )
+        verdict, detail = judge(0, GOOD)
+        self.assertIs(verdict, Verdict.PASSED)
+        self.assertEqual(detail, 'Kill, 900 successful and 9 failed requests')
         self.assertIs(judge(1, GOOD)[0], Verdict.FAILED)
 
     def test_a_skipped_check_fails(self):

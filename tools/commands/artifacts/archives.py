@@ -27,14 +27,14 @@ def write_debug_symbols(build):
 
     A debugger finds them by build ID.
     """
-    for binary in (
+    binaries = [
         build.directory / directory / program
         for directory in ('bin', 'static/bin')
         for program in PROGRAMS
-    ):
-        (build_id,) = re.findall(
-            r'Build ID: (\w+)', run_or_exit('env', 'LC_ALL=C', 'readelf', '--notes', binary)
-        )
+    ]
+    for binary in binaries:
+        notes = run_or_exit('env', 'LC_ALL=C', 'readelf', '--notes', binary)
+        (build_id,) = re.findall(r'Build ID: (\w+)', notes)
         symbols = build.work / f'debug/.build-id/{build_id[:2]}/{build_id[2:]}.debug'
         symbols.parent.mkdir(parents=True, exist_ok=True)
         run_or_exit(build.cache['CMAKE_OBJCOPY'], '--only-keep-debug', binary, symbols)

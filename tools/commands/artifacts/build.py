@@ -69,7 +69,7 @@ def pack(archive, directory, name):
 
 
 class Build:
-    """A build directory that has the targets `programs` and `static_programs` for one architecture."""
+    """A build directory with the targets `programs` and `static_programs` for one architecture."""
 
     def __init__(self, directory):
         self.directory = directory
@@ -78,29 +78,21 @@ class Build:
         )
         self.sysroot = self.cache.get('CMAKE_SYSROOT', '')
         self.emulator = [self.cache['CMAKE_CROSSCOMPILING_EMULATOR']] if self.sysroot else []
-        reported = dict(
-            re.findall(
-                '(.*): (.*)',
-                run_or_exit(*self.emulator, directory / 'static/bin/mainstay', '--version'),
-            )
-        )
-        self.version, self.etcd_version, self.commit = (
-            reported['Mainstay Version'],
-            reported['etcd Version'],
-            reported['Git SHA'],
-        )
+        banner = run_or_exit(*self.emulator, directory / 'static/bin/mainstay', '--version')
+        reported = dict(re.findall('(.*): (.*)', banner))
+        self.version = reported['Mainstay Version']
+        self.etcd_version = reported['etcd Version']
+        self.commit = reported['Git SHA']
         self.long_version = f'{self.etcd_version}-mainstay.{self.version}'
         self.arch = reported['Go OS/Arch'].removeprefix('linux/')
         self.cpu = {'amd64': 'x86_64', 'arm64': 'aarch64'}[self.arch]
         # The commit's time stands for the time of the build, so that packaging is reproducible.
-        self.epoch = int(
-            os.environ.get('SOURCE_DATE_EPOCH')
-            or (
-                time.time()
-                if self.commit == 'unknown'
-                else run_or_exit('git', '-C', ROOT, 'log', '-1', '--format=%ct')
-            )
-        )
+        if epoch := os.environ.get('SOURCE_DATE_EPOCH'):
+            self.epoch = int(epoch)
+        elif self.commit == 'unknown':
+            self.epoch = int(time.time())
+        else:
+            self.epoch = int(run_or_exit('git', '-C', ROOT, 'log', '-1', '--format=%ct'))
         self.created = time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime(self.epoch))
         self.work = WORK / self.arch
         self.installed = self.work / 'installed/usr'
@@ -156,14 +148,14 @@ class Build:
             '/usr/include/boost/version.hpp',
             '/usr/include/utf8cpp/utf8.h',
         }
-        return components_with(files, self.sysroot) | components_with(
-            [self.cache['MAINSTAY_CHART_JS']]
-        )
+        linked = components_with(files, self.sysroot)
+        return linked | components_with([self.cache['MAINSTAY_CHART_JS']])
 
     @functools.cached_property
     def static_components(self):
-        """The Components inside the static programs. tools/cmake/link_static has recorded which
-        libraries the linker read.
+        """The Components inside the static programs.
+
+        tools/cmake/link_static has recorded which libraries the linker read.
         """
         records = (
             json.loads((self.directory / f'static/contents/{program}.json').read_text())

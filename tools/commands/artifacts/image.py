@@ -33,9 +33,8 @@ def _make_layer(build):
     run_or_exit('mkdir', '-p', '-m', '1777', 'tmp', 'var/etcd', 'var/lib/etcd', cwd=root)
     # Include Debian's CA certificates, but none that were added locally on the build machine.
     authorities = sorted(pathlib.Path('/usr/share/ca-certificates/mozilla').glob('*.crt'))
-    for path, text in (
-        FILES | {CA_BUNDLE: ''.join(file.read_text() for file in authorities)}
-    ).items():
+    bundle = ''.join(file.read_text() for file in authorities)
+    for path, text in (FILES | {CA_BUNDLE: bundle}).items():
         write_file(root / path, text)
     # The live view of `mainstayctl top` needs the descriptions of the common terminals.
     terminals = re.findall('.*/terminfo/./.*', run_or_exit('dpkg-query', '-L', 'ncurses-base'))
@@ -85,13 +84,10 @@ def _add_image(build):
     """Stores the image of one architecture, and returns the descriptor of its manifest."""
     layer, platform = _make_layer(build), {'architecture': build.arch, 'os': 'linux'}
     labels = {
-        f'org.opencontainers.image.{key}': value
-        for key, value in {
-            'title': 'mainstay',
-            'licenses': 'Apache-2.0',
-            'version': build.version,
-            'revision': build.commit,
-        }.items()
+        'org.opencontainers.image.title': 'mainstay',
+        'org.opencontainers.image.licenses': 'Apache-2.0',
+        'org.opencontainers.image.version': build.version,
+        'org.opencontainers.image.revision': build.commit,
     }
     config = platform | {
         'created': build.created,

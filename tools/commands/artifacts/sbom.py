@@ -14,7 +14,8 @@ from .build import OUT, write_file
 from .shell import ROOT
 
 MAINSTAY_ID = 'SPDXRef-mainstay'
-DEBIAN_ID = 'SPDXRef-OperatingSystem-debian'  # Trivy checks no Debian package unless the document has such an entry.
+# Trivy checks no Debian package unless the document has such an entry.
+DEBIAN_ID = 'SPDXRef-OperatingSystem-debian'
 RELEASE = platform.freedesktop_os_release()['VERSION_ID']
 UNKNOWN = 'NOASSERTION'
 
@@ -87,12 +88,13 @@ def _document(build, name, linked, bundled):
             relationships.append(_relationship(MAINSTAY_ID, kind, packages[-1]['SPDXID']))
             relationships.append(_relationship(DEBIAN_ID, 'CONTAINS', packages[-1]['SPDXID']))
     digest = hashlib.sha256(json.dumps([name, build.created, packages]).encode()).digest()
+    document_id = uuid.UUID(bytes=digest[:16], version=4)
     return {
         'spdxVersion': 'SPDX-2.3',
         'dataLicense': 'CC0-1.0',
         'SPDXID': 'SPDXRef-DOCUMENT',
         'name': name,
-        'documentNamespace': f'https://spdx.org/spdxdocs/mainstay-{uuid.UUID(bytes=digest[:16], version=4)}',
+        'documentNamespace': f'https://spdx.org/spdxdocs/mainstay-{document_id}',
         'creationInfo': {
             'created': build.created,
             'creators': [f'Tool: mainstay-package-{build.version}'],

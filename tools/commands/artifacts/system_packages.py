@@ -13,10 +13,9 @@ SYSTEMD = ROOT / 'deploy/systemd'
 
 
 def _commit_suffix(build):
-    """Returns the part of a package's version that makes the package of a later commit an upgrade."""
-    return time.strftime('git%Y%m%d%H%M%S.', time.gmtime(build.epoch)) + build.commit.replace(
-        '-', '.'
-    )
+    """Returns the part of a version that makes the package of a later commit an upgrade."""
+    timestamp = time.strftime('git%Y%m%d%H%M%S.', time.gmtime(build.epoch))
+    return timestamp + build.commit.replace('-', '.')
 
 
 def _shlibdeps_flags(build):
