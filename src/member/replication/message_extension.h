@@ -10,7 +10,11 @@
 namespace mainstay::member {
 
 // Returns the extension of `message`. The result is empty if the message has none, as from etcd, or
-// if the extension is malformed or has a number that is out of range.
+// if the extension is malformed or has a number that is out of range. The limit keeps a faulty peer
+// from overflowing a counter. For example, the leader adds 1 to a stamp's sequence number.
+//
+// An empty extension claims nothing, so it is always safe. A proposal that loses its stamp in this
+// way still has a term, and StampReceiver drops it.
 inline MessageExtension ExtensionOf(const raft::Message& message) {
   MessageExtension out;
   if (!message.extension.empty() &&

@@ -1,9 +1,12 @@
+// pending_proposals.h describes the containers that a proposal passes, and the invariants I1 to I3.
+// proposal_stamps.h explains when a proposal may be repeated.
 #include "member/replication/pending_proposals.h"
 
 #include <algorithm>
 #include <iterator>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "member/request/entry_codec.h"
 #include "raft/codec.h"
@@ -14,6 +17,8 @@ namespace {
 // Maximum number of proposals in one call to the Raft core. It is large enough that many proposals
 // share one WAL sync, and small enough that a single call does not take long.
 constexpr size_t kProposeBatchMax = 8192;
+// Bounds the memory that other members can occupy here while the Raft core takes no proposals. The
+// client of a proposal that is dropped for this reason may get a timeout.
 constexpr size_t kForwardedHeldMax = 4096;
 
 }  // namespace
@@ -31,6 +36,7 @@ PendingProposals::PendingProposals(DriverContext& context,
 void PendingProposals::Submit(std::span<PendingProposal> proposals) {
   bool first = false;
   const size_t taken = inbox_.TryPushSome(proposals, &first);
+  // If the inbox was not empty, an earlier call has already woken the raft thread.
   if (taken > 0 && first) {
     c_.shared.raft.Wake();
   }
@@ -65,6 +71,8 @@ bool PendingProposals::Admit() {
   const MonoTime now = c_.clock.Now();
   const bool any = scheduler_.Release(now) || !arrived_.empty();
   for (PendingProposal& proposal : arrived_) {
+    // Only clients' writes wait for their turn. The member's own proposals, such as the revocation
+    // of an expired lease, must not wait behind a flood of writes.
     if (proposal.connection != 0) {
       scheduler_.Add(std::move(proposal), now);
     } else if (held_.size() < kProposalsPendingMax) {
@@ -78,22 +86,26 @@ bool PendingProposals::Admit() {
 }
 
 bool PendingProposals::Run() {
-  // The driver reports a new leader only at the end of its round. FailLostWithLeader() would then
-  // take the proposals of this round for those of the old leader.
+  // The driver reports a new leader only at the end of its round, after this call. The proposals of
+  // this round would then be older than the leader change, and FailLostWithLeader() would fail them
+  // although they went to the new leader.
   if (c_.core.leader() != raft::kNoMember && c_.core.term() != last_leader_term_) {
     OnNewLeader(c_.clock.Now());
   }
+  // A held proposal may have waited for seconds. If its client has left and has written a newer
+  // value through another member, the proposal would overwrite that value.
   if (retry_) {
     DropAbandoned();
   }
-  // If the Raft core has refused earlier proposals, it would refuse the new ones too. They then wait
-  // for Retry().
+  // If the Raft core has refused earlier proposals, it would refuse the new ones too. They then
+  // wait for Retry().
   const bool core_accepts = held_.empty();
   const bool any = Admit();
-  if (!(std::exchange(retry_, false) || core_accepts) || held_.empty()) {
+  const bool retries = std::exchange(retry_, false);
+  if (held_.empty() || !(core_accepts || retries)) {
     return any;
   }
-  RefuseFenced();
+  RefuseOtherTerms();
   std::span<PendingProposal> rest = held_;
   while (!rest.empty()) {
     const std::span<PendingProposal> next = rest.first(std::min(rest.size(), kProposeBatchMax));
@@ -121,7 +133,10 @@ void PendingProposals::DropAbandoned() {
   });
 }
 
-void PendingProposals::RefuseFenced() {
+// Leader A decides that a lease has expired, and is deposed before it proposes the revocation. The
+// new leader B renews the lease. If A now forwarded its proposal, B would revoke a live lease. A
+// held batch with a stamp has an `only_term` too (I1 in proposal_stamps.h).
+void PendingProposals::RefuseOtherTerms() {
   std::erase_if(held_, [&](PendingProposal& p) {
     const bool fits = p.only_term == Term(0) ||
                       (c_.core.role() == raft::Role::kLeader && c_.core.term() == p.only_term);
@@ -134,7 +149,7 @@ void PendingProposals::RefuseFenced() {
 
 void PendingProposals::Await(PendingProposal& proposal) {
   if (proposal.waiter.id == 0) {
-    return;
+    return;  // Another member has forwarded it, or it repeats a change whose request already waits.
   }
   if (proposal.type == raft::EntryType::kConfChange) {
     conf_changes_.push_back(
@@ -150,9 +165,13 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
   } else if (entry.index != last_committed_.Next()) {
     last_conf_change_ = entry.index.Prev();  // A snapshot may hide a change.
   }
+  // A gap in the indexes means that a snapshot has replaced entries. The stamps must learn of that
+  // first, or the proposals in the snapshot would count as lost.
   if (std::exchange(last_committed_, entry.index).Next() != entry.index) {
     stamps_.OnEntriesSkipped(entry.term);
   }
+  // No entry of an earlier term can follow, so the proposals of those terms that still wait are
+  // lost.
   if (opens_term) {
     ProposeLostAgain(entry.term);
   }
@@ -192,22 +211,30 @@ void PendingProposals::ProposeLostAgain(Term term) {
   std::vector<PendingProposal> again;
   for (StampSender::Stamped& lost : stamps_.TakeLost(term)) {
     if (lost.proposal.type != raft::EntryType::kNormal) {
-      repeat_conf_change_ = true;  // Its safety check may be out of date.
+      // RepeatConfChanges() first tests whether the change's safety check still holds.
+      repeat_conf_change_ = true;
     } else {
+      std::optional<Waiter> waiter = waiters_.Take(lost.id);
+      MS_CHECK(waiter.has_value());  // The request moves from `waiters_` to `held_` (I3).
       again.push_back({.data = std::move(lost.proposal.data),
-                       .waiter = *waiters_.Take(lost.id),
+                       .waiter = *std::move(waiter),
                        .only_term = lost.only_term});
     }
   }
+  // They are older than everything that is held, and so closest to their deadlines.
   held_.insert(held_.begin(), std::move_iterator(again.begin()), std::move_iterator(again.end()));
 }
 
 void PendingProposals::OnNewLeader(MonoTime now) {
   if (std::exchange(last_leader_term_, c_.core.term()) == c_.core.term()) {
+    // The same leader is back, and what was sent to it in the meantime may be lost.
     return stamps_.OnReconnected();
   }
   unsettled_leader_since_ = now;
   MS_PLANT(kReproposeEarly, ProposeLostAgain(c_.core.term()));
+  // The scheduler limits the writes in flight (its "write window"). Writes without a stamp may have
+  // vanished with the old leader, and would keep new writes out until they time out. Writes with a
+  // stamp will commit or be repeated, so they still count.
   if (!stamps_.awaits_proof()) {
     scheduler_.Abandon(kNever);
   }
@@ -221,12 +248,16 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
     Fail(waiter, TimeoutError(waiter));
   }
   stamps_.Tick(now);
+  // A leader can drop a proposal without notice. After an election timeout, such a proposal must no
+  // longer keep the write window closed. While the stamps may still repeat a proposal, the window
+  // stays as it is, because more writes would only add to the backlog.
   if (stamps_.undelivered_since() == kNever && !stamps_.awaits_proof()) {
-    // A leader can drop a proposal without notice. It must not keep the write window closed.
     scheduler_.Abandon(now - c_.options.election_timeout);
   }
   scheduler_.Tick(now);
   std::erase_if(held_, [&](PendingProposal& p) {
+    // A write waits for a leader until its deadline, so that an election does not fail it. A
+    // configuration change would wait for a whole minute (kMemberChangeTimeMax), so it fails early.
     const bool cut_off =
         p.type != raft::EntryType::kNormal && leaderless >= c_.options.election_timeout;
     if (p.waiter.deadline > now && !cut_off) {
@@ -244,6 +275,10 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   Retry();
 }
 
+// A change is "conditional" if it was found safe for the configuration at the index `checked_at`.
+// Two operators remove the voters B and C at the same time, and each removal alone keeps the
+// quorum. The leader takes the first and drops the second. Repeating the second without a new check
+// could lose the quorum, so it fails instead.
 void PendingProposals::RepeatConfChanges() {
   std::erase_if(conf_changes_, [this](const ProposedConfChange& change) {
     const bool conditional = change.checked_at != Index(0);
@@ -253,8 +288,9 @@ void PendingProposals::RepeatConfChanges() {
       }
       return true;
     }
-    // The check still holds. A new leader assumes a change at the end of its log, so it needs a
-    // newer index.
+    // The check still holds, because the configuration is the same up to `last_committed_`. The
+    // copy names that index, because a new leader assumes a change at the end of its log and would
+    // refuse the old one. The request stays in `waiters_`, so the copy has no ID (I3).
     held_.push_back({.type = raft::EntryType::kConfChange,
                      .data = change.data,
                      .waiter = {.deadline = change.deadline},
@@ -273,9 +309,12 @@ void PendingProposals::RepeatConfChanges() {
 // outcome is not certain.
 void PendingProposals::FailLostWithLeader(MonoTime now) {
   const Leadership& leadership = c_.shared.leadership;
-  if (!unsettled_leader_since_ || !leadership.has_leader() ||
-      last_committed_term_ != leadership.term() ||
-      now - *unsettled_leader_since_ < c_.options.election_timeout) {
+  if (!unsettled_leader_since_) {
+    return;
+  }
+  const bool new_term_has_committed =
+      leadership.has_leader() && last_committed_term_ == leadership.term();
+  if (!new_term_has_committed || now - *unsettled_leader_since_ < c_.options.election_timeout) {
     return;
   }
   std::vector<Waiter> lost;
@@ -288,6 +327,8 @@ void PendingProposals::FailLostWithLeader(MonoTime now) {
 // Chooses the error for a request that timed out. The checks are in etcd's order
 // (server/etcdserver/server.go, parseProposeCtxErr).
 Error PendingProposals::TimeoutError(const Waiter& waiter) const {
+  // The request began during the election that this member has won, which takes up to two election
+  // timeouts.
   if (waiter.started > elected_at_ - 2 * c_.options.election_timeout &&
       waiter.started < elected_at_) {
     return Error::kTimeoutDueToLeaderFail;
@@ -314,6 +355,7 @@ void PendingProposals::FailAll(Error error) {
   scheduler_.FailAll(error);
   std::vector<Waiter> waiting;
   waiters_.TakeAll(&waiting);
+  // The first pass takes the held proposals. PopAll() then replaces them with those of the inbox.
   do {
     for (PendingProposal& proposal : held_) {
       waiting.push_back(std::move(proposal.waiter));

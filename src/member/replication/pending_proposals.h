@@ -6,10 +6,11 @@
 //   4. `waiters_`, where its request waits for the entry to commit.
 // A proposal that a leader change has provably lost returns to `held_` (see proposal_stamps.h).
 //
-// Invariants  I1 Proposals reach the Raft core in the order in which they entered `held_`.
-//                They can commit in another order if messages are lost.
+// Invariants  I1 Proposals reach the Raft core in the order in which they entered `held_`, except
+//                that lost ones go first. They can commit in another order if messages are lost.
 //             I2 This class replies only to requests that fail. When an entry commits, the request
 //                is passed to the applier, which replies.
+//             I3 A request is in one container at a time, so it gets exactly one reply.
 // Threads     Any thread may call Submit() and inbox_size(). The other methods run on the raft
 //             thread.
 // Errors      kTooManyRequests, kNotLeader, kNoLeader and kContextDeadlineExceeded mean that the
@@ -84,7 +85,7 @@ class PendingProposals {
   void DropAbandoned();
   // Rejects held proposals that only the leader of a given term (`only_term`) may make, such as
   // expiring a lease. They fail with kNotLeader unless this member is the leader of that term.
-  void RefuseFenced();
+  void RefuseOtherTerms();
   // Called when the Raft core has accepted `proposal`. Moves the proposal's waiting request into
   // `waiters_`, where it stays until the entry commits.
   void Await(PendingProposal& proposal);
@@ -104,14 +105,15 @@ class PendingProposals {
   std::vector<PendingProposal> arrived_;  // Receives the content of `inbox_`.
   std::vector<PendingProposal> held_;
   WriteScheduler scheduler_;
-  bool retry_ = false;
+  bool retry_ = false;  // See Retry().
   WaitTable waiters_;
   StampSender stamps_;
   // The configuration changes that this member has proposed and that are not committed yet, oldest
   // first.
   std::vector<ProposedConfChange> conf_changes_;
-  bool repeat_conf_change_ = false;
-  Term last_leader_term_;
+  bool repeat_conf_change_ = false;  // The next Tick() calls RepeatConfChanges().
+  Term last_leader_term_;            // The term of the last OnNewLeader().
+  // The term and the index of the last entry that OnCommitted() has seen.
   Term last_committed_term_;
   Index last_committed_;
   Index last_conf_change_;  // The configuration is the same from here to `last_committed_`.

@@ -19,6 +19,8 @@
 namespace mainstay::member {
 namespace {
 
+// Until the alarm is applied, every write that exceeds the quota asks for it. One proposal in this
+// time is enough, and still replaces a lost one soon.
 constexpr std::chrono::nanoseconds kAlarmAgain = std::chrono::seconds(1);
 
 }  // namespace
@@ -32,6 +34,7 @@ Error Proposer::CheckQuota(RequestKind kind, std::string_view request) {
 }
 
 void Proposer::RaiseNoSpace() {
+  // A shadow only observes its cluster. Its alarm would stop the writes on all members.
   if (c_.options.shadow || alarms_.Has({c_.self, AlarmType::kNoSpace})) {
     return;
   }
@@ -41,7 +44,7 @@ void Proposer::RaiseNoSpace() {
     return;
   }
   if (!alarm_raised_ns_.compare_exchange_strong(last, now)) {
-    return;
+    return;  // Another thread is proposing the alarm.
   }
   MS_LOG(kWarn, "alarm raised: the store is over its quota")
       .Hex("local-member-id", c_.self.value())
@@ -53,7 +56,11 @@ void Proposer::RaiseNoSpace() {
              EncodeAlarmRequest({c_.self, AlarmType::kNoSpace}, /*active=*/true), Term(0), {});
 }
 
+// A change carries the whole quota table (decision D149). Member A may have missed earlier changes,
+// for example while it ran etcd, which skips them. An edit of A's outdated table would then undo
+// those changes. So A first asks the other members for the versions of their tables.
 void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal) {
+  // A member that is down delays each change by up to this time.
   constexpr std::chrono::seconds kPeerTimeout{1};
   auto decide = [this, table = std::move(base),
                  change = std::move(proposal)](const MemberResponses& peers) mutable {
@@ -61,7 +68,9 @@ void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Propos
       if (Json(peer.body())["quota-version"].Unsigned() > table->version) {
         return change.responder.Send(Error::kCanceled);
       }
-      // A proxy that blocks the route must not block all changes.
+      // A connected member that gives no answer may have a newer table, so the change must wait.
+      // Neither a member that is down nor a proxy that blocks the route (status 4xx) may block all
+      // changes.
       const bool should_respond =
           c_.peers.ActiveSince(peer.member) != kNever && peer.status() / 100 != 4;
       if (peer.support() == Support::kUnknown && should_respond) {
@@ -79,6 +88,8 @@ void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Propos
 }
 
 PendingProposal Proposer::Encode(Proposal& proposal, MonoTime now) {
+  // The lease's ID must be in the entry, or each member would choose another one. The API layer has
+  // already parsed the request, so the check cannot fail for a client's input.
   if (proposal.kind == RequestKind::kLeaseGrant) {
     etcdserverpb::LeaseGrantRequest grant;
     MS_CHECK(wire::Parse(proposal.request.view(), &grant));
@@ -128,7 +139,8 @@ void Proposer::Propose(std::span<Proposal> batch) {
       continue;
     }
     write.waiter.space_hold = std::move(admission.hold);
-    // Connections whose addresses have the same checksum merely share one turn.
+    // The scheduler lets the connections take turns. Those whose addresses have the same checksum
+    // merely share one turn. Adding 1 avoids 0, which marks the member's own proposals.
     write.connection = uint64_t{Crc32c(proposal.info.client_address)} + 1;
     ready.push_back(std::move(write));
   }
@@ -144,6 +156,7 @@ void Proposer::ReadBarrier(Responder responder) {
 
 void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Responder responder) {
   Proposal proposal{.kind = kind, .request = std::move(request), .responder = std::move(responder)};
+  // The applier checks the permissions of every entry, and would reject one without a user.
   if (authorizer_.enabled()) {
     proposal.info.username = auth::kRoot;
     proposal.info.auth_revision = authorizer_.revision();
@@ -161,6 +174,7 @@ void Proposer::ProposeAtOnce(Proposal proposal, Term only_term) {
 }
 
 void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Responder responder) {
+  // A shadow must not change the cluster that it observes.
   if (c_.options.shadow) {
     return responder.Send(Error::kNotSupportedForLearner);
   }

@@ -56,7 +56,8 @@ class Proposer final : public Consensus {
 
  private:
   // Proposes a change of the quota table `base`, after asking the other members for their versions.
-  // Replies with kCanceled if `base` is outdated, and with kUnhealthy if that cannot be ruled out.
+  // An edit of an outdated table would undo later changes. So this method replies with kCanceled if
+  // `base` is outdated, and with kUnhealthy if that cannot be ruled out.
   void ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal);
   // Encodes the Raft entry of `proposal`, and moves `proposal.responder` into the result.
   PendingProposal Encode(Proposal& proposal, MonoTime now);
@@ -71,6 +72,7 @@ class Proposer final : public Consensus {
   const SpaceState& space_;
   AdmissionChecks checks_;
   RequestIds ids_;
+  // When RaiseNoSpace() last proposed the alarm, on the monotonic clock, or -1 if it never did.
   std::atomic<int64_t> alarm_raised_ns_{-1};
 };
 
