@@ -11,13 +11,15 @@
 
 namespace mainstay::transport {
 
-// Raft never sends a message of this type to another member.
+// Raft never sends a message of this type to another member, so no Raft message can be mistaken for
+// an envelope.
 inline constexpr raft::MessageType kEnvelopeType = raft::MessageType::kBeat;
 
 inline bool IsEnvelope(const raft::Message& message) {
   return message.type == kEnvelopeType;
 }
-// Returns the channel with the given number. An unknown number counts as Channel::kPosts.
+// Returns the channel with the given number. The number may come from a peer, so an unknown one
+// counts as Channel::kPosts. It then cannot make a broken stream look as if it worked.
 inline Channel ChannelOf(uint64_t number) {
   return number < static_cast<uint64_t>(Channel::kPosts) ? static_cast<Channel>(number)
                                                          : Channel::kPosts;

@@ -1,13 +1,16 @@
+// envelope_poster.h explains the purpose of these requests, and the invariants I1 to I3.
 #include "member/transport/envelope_poster.h"
 
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/http_status.h"
 
 namespace mainstay::transport {
 namespace {
 
-// No further envelope is added to a request of this size.
+// No further envelope is added to a request of this size. A larger request would carry more per
+// round trip, but must still finish within LinkTimes::write and fit the receiver's memory budget.
 constexpr size_t kPostBytes = 1 << 20;
 
 }  // namespace
@@ -33,6 +36,7 @@ void EnvelopePoster::Flush() {
     queue_bytes_ -= CostOf(queue_.front());
     AppendFrame(queue_.front(), &request.body);
   }
+  MS_CHECK(queue_.empty() == (queue_bytes_ == 0));  // I3
   bytes_ = request.body.size();
   // The Prober keeps a connection of this client open, which saves a TLS handshake.
   Start(link_.context.streams, link_.urls.Pick(), std::move(request));
@@ -45,11 +49,14 @@ void EnvelopePoster::OnEnd(const net::Ended& ended) {
     link_.events.OnSent(bytes_);
     return Flush();
   }
+  // A peer that responds with an error was reached, so another of its URLs would not help.
   if (ended.ok()) {
     rejections_.Failed(link_.context.loop.now());
   } else {
     link_.urls.Failed(url_);
   }
+  // The waiting envelopes would be stale when the channel works again, and would delay newer ones.
+  // Raft repeats what it still needs.
   queue_.clear();
   queue_bytes_ = 0;
 }

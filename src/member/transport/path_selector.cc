@@ -1,33 +1,49 @@
+// path_selector.h explains the protocol, its terms and its invariants I1 to I4. In the comments
+// below, A is this member and B is the peer.
 #include "member/transport/path_selector.h"
 
 #include <algorithm>
 #include <utility>
+
+#include "base/common/check.h"
 
 namespace mainstay::transport {
 namespace {
 
 // The copies of one ping arrive at different times, so a lag of one ping means nothing.
 constexpr int64_t kLagPingsMin = 2;
-// A link is lossy after this many delays in a short time.
+// A link is lossy after this many delays within `memory_`. A lossy leader may hand over, so a
+// single lost packet must not suffice. A higher number would keep a bad leader for longer.
 constexpr size_t kLossyDelays = 4;
-// The round-trip time is the least of this many samples, which leaves out the time in queues.
+// The round-trip time is the least of this many samples, which leaves out brief delays. More
+// samples would show a lasting queue later.
 constexpr size_t kRoundTripSamples = 8;
 // A large message is queued if this many ticks have each added kFullTickBytes, but no ping. The
 // sender's jitter explains fewer ticks.
 constexpr int kFullTicksMin = 3;
 constexpr size_t kFullTickBytes = 8 << 10;
-// Small messages are queued if their stream delivers in this many consecutive ticks, but stays behind
-// another path.
+// Small messages are queued if their stream delivers in this many consecutive ticks, but stays
+// behind another path. A stream that has merely lost a packet is silent and then catches up.
 constexpr int kBehindTicksMin = 5;
 // A round trip that exceeds the usual one by this much may come from a full queue in the network.
+// In measurements, the least recent round trip stayed near 1 ms at 10 % loss, and exceeded 40 ms on
+// a saturated link. This value lies between the two.
 constexpr std::chrono::milliseconds kQueueDelayMin{25};
-// A queue drops packets before all samples are slow. This many hold back the verdict, but not the search.
+// A queue drops packets before all kRoundTripSamples are slow, so this many slow round trips
+// already keep a path from counting as broken. Fewer would not do, because loss makes single ones
+// slow too.
 constexpr int64_t kSlowTripsMin = 3;
-// The usual round trip follows a longer one within about this many election timeouts.
+// The usual round trip follows a longer one within about this many election timeouts. After a
+// lasting change of the route, the link would otherwise count as queued forever. A shorter time
+// would soon take a lasting queue for normal.
 constexpr int64_t kUsualRoundTripMemory = 60;
 
 }  // namespace
 
+// A resting member notices a fault only when a ping is overdue, and then needs a few ticks to
+// search and to switch. `rest_` leaves five ticks for that, so that the detour is in use before a
+// follower can campaign. `steady_` trades a quick return against a flapping link, on which each
+// switch loses the messages in flight.
 PathSelector::PathSelector(const int64_t& tick, int64_t election_ticks)
     : tick_(&tick),
       election_(election_ticks),
@@ -50,7 +66,8 @@ PathSelector::PathSelector(const int64_t& tick, int64_t election_ticks)
 void PathSelector::OnData(Path path) {
   incoming_[path].data_at = *tick_;
   incoming_[path].broken = false;
-  // A peer without a Router sends data too, but only on the streams.
+  // etcd sends data too, but only on the streams. Such data must not count as a sign of a router,
+  // or A would keep sending envelopes to a peer that has been rolled back to etcd.
   if (!path.is_stream()) {
     heard_at_ = detour_heard_at_ = *tick_;
   }
@@ -59,6 +76,7 @@ void PathSelector::OnData(Path path) {
 void PathSelector::CountBytes(Path path, size_t bytes) {
   Incoming& incoming = incoming_[path];
   incoming.bytes += bytes;
+  // Each tick counts once, however much arrives in it. One burst is no queue.
   if (incoming.bytes >= kFullTickBytes && std::exchange(incoming.full_at, *tick_) != *tick_) {
     incoming.bytes = 0;
     ++incoming.full_ticks;
@@ -66,22 +84,27 @@ void PathSelector::CountBytes(Path path, size_t bytes) {
 }
 
 bool PathSelector::SeesQueue() const {
-  // Heavy loss slows a stream down too. The stream has then been silent, while some pings are still quick.
+  // Heavy loss causes a backlog too: B repeats an append, which then arrives over several ticks. If
+  // that counted as congestion, it would hold back the detour that hides the loss. After loss, the
+  // stream has been silent while some round trips are still quick. A full queue delays all of them.
   if (Troubled() && !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin) {
     return false;
   }
   const int64_t lag = newest_tick_ - incoming_.at(Path::Direct(Channel::kAppends)).peer_tick;
-  return (behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin) ||
-         std::ranges::any_of(incoming_, [this](const auto& path) {
-           return path.second.full_ticks >= kFullTicksMin + (peer_rests_ ? rest_ : 0) &&
-                  Since(path.second.full_at) <= 1;
-         });
+  const bool small_messages_queue = behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin;
+  // A resting peer skips pings, so that many more ticks without a ping are normal.
+  const int64_t full_ticks_min = kFullTicksMin + (peer_rests_ ? rest_ : 0);
+  const auto receives_large_message = [&](const auto& path) {
+    return path.second.full_ticks >= full_ticks_min && Since(path.second.full_at) <= 1;
+  };
+  return small_messages_queue || std::ranges::any_of(incoming_, receives_large_message);
 }
 
 bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
   OnData(path);
   heard_at_ = *tick_;
   Incoming& incoming = incoming_[path];
+  // The first ping on a stream is never late, because the stream may just have opened.
   if (incoming.peer_tick != 0 && now > incoming.due) {
     late_at_ = *tick_;
   }
@@ -95,6 +118,8 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
   }
   const bool is_newest = ping.tick > newest_tick_;
   if (is_newest) {
+    // B has sent this ping on both streams at once. A copy that arrives more than half of B's tick
+    // later was probably retransmitted, which shows loss even on an idle link.
     const auto interval = (ping.sent - newest_sent_) / (ping.tick - newest_tick_);
     for (const Channel channel : kStreamChannels) {
       MonoTime& due = incoming_[Path::Direct(channel)].due;
@@ -110,16 +135,21 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
   const int64_t patience = slow_trips_ >= kSlowTripsMin ? steady_ : PatienceFor(path.resting);
-  return path.broken ||
-         (Since(path.data_at) + ahead > patience && newest_tick_ - path.peer_tick >= kLagPingsMin);
+  const bool is_silent = Since(path.data_at) + ahead > patience;
+  // If B is paused, all its paths are silent and none is overtaken. A detour would not help (I1).
+  const bool is_overtaken = newest_tick_ - path.peer_tick >= kLagPingsMin;
+  return path.broken || (is_silent && is_overtaken);
 }
 
-// Counts a delay when a stream falls behind, and again for each election timeout that this lasts.
+// Counts a delay when a stream falls behind, and again for each election timeout that this lasts. A
+// delay counts one tick before the stream would be broken, so that loss shows even if TCP always
+// recovers in time. A peer that does not respond at all is down and not lossy.
 void PathSelector::CountDelays() {
   const bool delayed = Responds() && std::ranges::any_of(kStreamChannels, [this](Channel channel) {
                          return Lags(incoming_.at(Path::Direct(channel)), /*ahead=*/1);
                        });
   const bool continues = std::exchange(delayed_, delayed);
+  MS_CHECK(!continues || !delays_.empty());  // The start of the delay was counted.
   if (!delayed || (continues && Since(delays_.back()) < election_)) {
     return;
   }
@@ -132,9 +162,11 @@ void PathSelector::CountDelays() {
   }
 }
 
-// Loss delays some pings, but a full queue delays all of them. So does a longer route, which is why this
-// sign holds back only detours and not leader placement.
+// Loss delays some pings, but a full queue delays all of them. So does a longer route. This sign
+// therefore holds back only detours. It is not part of PathStatus::congested, because a leader that
+// has become distant must still hand over.
 void PathSelector::CompareRoundTrips() {
+  // The least of only a few samples may be slow by chance.
   if (round_trips_.size() < kRoundTripSamples) {
     return;
   }
@@ -146,6 +178,8 @@ void PathSelector::CompareRoundTrips() {
   usual_round_trip_ += (round_trip - usual_round_trip_) / (kUsualRoundTripMemory * election_);
 }
 
+// Pings on a detour count too. They mean that B is searching, and B needs A's answers at every
+// tick.
 bool PathSelector::Calm() const {
   return !reported_lossy_ &&
          Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_})) > steady_;
@@ -187,17 +221,20 @@ void PathSelector::Tick(bool congested) {
   behind_ticks_ = behind ? behind_ticks_ + 1 : 0;
   for (auto& [path, incoming] : incoming_) {
     incoming.broken = Lags(incoming, /*ahead=*/0);
+    MS_CHECK(!incoming.broken || newest_tick_ - incoming.peer_tick >= kLagPingsMin);  // I1
   }
   CountDelays();
+  // As on a stream, a peer stops being active after an election timeout of silence.
   if (Since(detour_heard_at_) >= election_) {
     detour_heard_since_ = kNever;
   }
   if (Silent()) {
-    // The peer may come back as a program that knows only the streams.
+    // B may come back as etcd, which knows only the streams and sends no ping that ends the detour.
     working_.clear();
     chosen_ = {Path::Direct(Channel::kMessages), Path::Direct(Channel::kAppends)};
     reported_lossy_ = false;
   }
+  // An unreachable peer must not look close to leader placement.
   if (Since(echoed_at_) > election_) {
     round_trips_.clear();
   }
@@ -214,6 +251,7 @@ void PathSelector::Tick(bool congested) {
 // ---- From this member to the peer
 
 void PathSelector::OnEcho(const Ping& ping, MonoTime now) {
+  // A copy of a ping, or an older ping from a slower path, must not undo a newer list of paths.
   if (ping.tick <= report_tick_) {
     return;
   }
@@ -222,13 +260,18 @@ void PathSelector::OnEcho(const Ping& ping, MonoTime now) {
   reported_lossy_ = ping.lossy;
   peer_rests_ = ping.resting;
   if (Since(rested_at_) <= patience_) {
-    // There may be no new ping to echo. If one was lost, the peer notices that and searches.
+    // A is resting, so B may have no new ping to echo, and the missing echo must not start a
+    // search. If one of A's pings was lost, B notices that and searches.
     echoed_at_ = *tick_;
   }
+  // A repeated echo does not show that A's pings still arrive. An echo from the future is invalid.
   if (ping.echo > echo_ && ping.echo <= now) {
     echo_ = ping.echo;
     echoed_at_ = *tick_;
+    // Leave out the time for which B held the ping. B's number cannot make the result negative.
     round_trips_.push_back(std::max(now - ping.echo, ping.held) - ping.held);
+    // A detour may be slow by nature, so only a slow echo on a stream is a sign of a queue. A quick
+    // echo on any path refutes that sign.
     const bool on_stream = std::ranges::any_of(kStreamChannels, [&](Channel channel) {
       return incoming_.at(Path::Direct(channel)).peer_tick == ping.tick;
     });
@@ -245,15 +288,19 @@ void PathSelector::OnEcho(const Ping& ping, MonoTime now) {
     working_.try_emplace(path, *tick_);
   }
   chosen_ = {Choose(Channel::kMessages), Choose(Channel::kAppends)};
+  MS_CHECK(For(Channel::kMessages) != Path::Direct(Channel::kAppends));  // I4
+  MS_CHECK(For(Channel::kAppends) != Path::Direct(Channel::kMessages));
 }
 
-// Keeps a working path until a better one has been steady. Replaces a broken path with the one that
-// has worked for the longest time.
+// Each switch loses or reorders the messages in flight. So a working path is kept until a better
+// one has worked for `steady_`, and one relay never replaces another that works. A broken path is
+// replaced with the one that has worked for the longest time. The loop visits the paths in order of
+// preference.
 Path PathSelector::Choose(Channel stream) const {
   const Path current = For(stream);
   std::optional<Path> oldest;
   for (const auto& [path, since] : working_) {
-    // The streams stay apart, so that appends cannot block the heartbeats.
+    // The streams stay apart, so that appends cannot block the heartbeats (I4).
     if (path.is_stream() && path.channel != stream) {
       continue;
     }
@@ -268,29 +315,39 @@ Path PathSelector::Choose(Channel stream) const {
 }
 
 bool PathSelector::InDoubt() const {
-  // A resting member learns of a lost ping from the peer's search.
-  const bool sought = Since(rested_at_) <= patience_ && Since(detour_heard_at_) <= 1;
-  return sought || Since(echoed_at_) > PatienceFor(peer_rests_) || detoured() ||
-         !working_.contains(chosen_[0]) || !working_.contains(chosen_[1]);
+  // A resting member does not wait for echoes. It learns of a lost ping from the peer's search.
+  const bool peer_searches = Since(rested_at_) <= patience_ && Since(detour_heard_at_) <= 1;
+  const bool echo_is_overdue = Since(echoed_at_) > PatienceFor(peer_rests_);
+  const bool chosen_paths_work = working_.contains(chosen_[0]) && working_.contains(chosen_[1]);
+  // The search continues during a detour. Its pings keep the detour and its alternatives listed.
+  return peer_searches || echo_is_overdue || !chosen_paths_work || detoured();
 }
 
-// The search outlasts the doubt, because the first ping on a detour may predate the peer's
-// verdict.
+// The search outlasts the doubt by `patience_`. B's first answer on a detour may still list the
+// streams, because B has not found them broken yet. If that answer ended the search, the switch
+// would take twice as long.
+//
+// A peer that has been silent for `memory_` is probably down. It is sought only once per election
+// timeout, so that it does not cause traffic on all other links for as long as it is down.
 bool PathSelector::Searches() const {
   return Since(doubted_at_) <= patience_ &&
          (Since(heard_at_) <= memory_ || *tick_ % election_ == 0);
 }
 
-// A channel that passes only small packets must not look steady while it carries nothing but pings.
+// With a wrong MTU, a channel passes pings but no entries. It would look steady, the traffic would
+// return to it, and it would break again. So a channel that the traffic could return to gets one
+// large ping per election timeout, which blocks it just as an entry would.
 bool PathSelector::Pads(Channel channel) const {
   const Path path = Path::Direct(channel);
-  return detoured() && *tick_ % election_ == 0 && working_.contains(path) &&
-         std::ranges::count(chosen_, path) == 0;
+  const bool is_candidate = working_.contains(path) && std::ranges::count(chosen_, path) == 0;
+  return detoured() && is_candidate && *tick_ % election_ == 0;
 }
 
+// A hop is always direct, so that an envelope passes at most one relay. It never uses the `message`
+// stream, where relayed appends would delay the heartbeats of a healthy link.
 std::optional<Channel> PathSelector::HopChannel() const {
   if (report_tick_ == 0) {
-    return std::nullopt;
+    return std::nullopt;  // B has never answered a ping, so it may not understand envelopes.
   }
   for (const Path path :
        {For(Channel::kAppends), Path::Direct(Channel::kAppends), Path::Direct(Channel::kPosts)}) {
@@ -302,8 +359,11 @@ std::optional<Channel> PathSelector::HopChannel() const {
 }
 
 PathStatus PathSelector::status() const {
+  // The maximum picks a relay if either stream has one, because a direct path has the ID 0.
   PathStatus out{.lossy = reported_lossy_ || Since(lossy_at_) <= memory_,
                  .via = std::max(chosen_[0].via, chosen_[1].via)};
+  // POST requests also bridge the time in which a stream is reopened. Only their lasting use
+  // counts.
   out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
   out.unsteady = delayed_ || Since(late_at_) <= steady_;
   out.congested = congested_;

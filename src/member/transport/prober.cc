@@ -17,7 +17,10 @@ namespace mainstay::transport {
 namespace {
 
 constexpr std::string_view kRoundTrips = "etcd_network_peer_round_trip_time_seconds";
+// etcd warns at the same difference.
 constexpr std::chrono::nanoseconds kClockDifferenceMax = std::chrono::seconds(1);
+// The ProbeTable gets the least round-trip time of this many probes, because a single probe can
+// include the time to connect. More probes would show a link that has become slow later.
 constexpr size_t kRecentProbes = 4;
 
 }  // namespace
@@ -70,6 +73,7 @@ void Prober::Probe() {
   net::ClientRequest request;
   request.path = "/raft/probing";
   request.headers = HeadersOf(link_.context.identity);
+  // A probe must end before the next one replaces it, or its failure would never be reported.
   request.timeout = kProbeInterval * 3 / 4;
   request.reuse = true;
   Start(link_.context.streams, link_.urls.Pick(), std::move(request));
@@ -93,6 +97,8 @@ void Prober::OnEnd(const net::Ended& ended) {
     }
     link_.context.probes.Set(
         link_.remote, {std::ranges::min(recent_), -drift, error, static_cast<int>(recent_.size())});
+    // Warn only about drift that is certain. A slow response alone must not look like a wrong
+    // clock.
     if (std::chrono::abs(drift) - error > kClockDifferenceMax) {
       MS_LOG(kWarn, "prober found high clock drift")
           .Hex("remote-peer-id", link_.remote.value())
@@ -101,6 +107,7 @@ void Prober::OnEnd(const net::Ended& ended) {
     }
     return;
   }
+  // An unreachable peer must not keep showing its last good measurement.
   link_.context.probes.Erase(link_.remote);
   const std::string reason = ended.ok() ? fmt::format("HTTP status {}", status_) : ended.reason;
   if (std::exchange(healthy_, false)) {

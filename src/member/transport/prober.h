@@ -2,6 +2,10 @@
 // and the difference between the clocks. It stores both in the ProbeTable, and warns about clock
 // drift.
 //
+// This is the prober of etcd's rafthttp, so it also works with etcd peers. Its results serve
+// metrics and diagnostics. The choice of a path does not use them, but the pings of
+// path_selector.h.
+//
 // Threads     All methods run on the "peer" event loop.
 #pragma once
 

@@ -1,3 +1,5 @@
+// router.h explains the relay and its invariants I1 to I3. path_selector.h explains pings, the
+// search for a detour, and resting.
 #include "member/transport/router.h"
 
 #include <algorithm>
@@ -10,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "base/wire/parse.h"
@@ -22,18 +25,25 @@
 namespace mainstay::transport {
 namespace {
 
-constexpr std::array<char, 10'000> kPingPadding{};  // More than a jumbo frame.
+// A padded ping exposes a wrong MTU (PathSelector::Pads()), so it is larger than a jumbo frame.
+constexpr std::array<char, 10'000> kPingPadding{};
+// Bounds the work and the memory for parsing a header. A real one is far smaller.
 constexpr size_t kEnvelopeHeaderBytesMax = 64 << 10;
 // A call with a larger body travels with the appends, so that it cannot delay heartbeats.
 constexpr size_t kSmallBodyBytesMax = 1024;
-// The pause before a lease renewal that may have been lost is sent again.
+// The pause before a lease renewal that may have been lost is sent again. After a single tick, the
+// renewal may have been under way for almost no time.
 constexpr int64_t kRepeatTicks = 2;
-// A member is idle after it has sent nothing but heartbeats for this many election timeouts.
+// A member is idle, and may rest, after it has sent nothing but heartbeats for this many election
+// timeouts. Resting saves processor time but delays a detour, so a short gap between requests must
+// not start it.
 constexpr int64_t kIdleElectionTimeouts = 2;
 // A report counts as recent for this many election timeouts, which outlasts a detour's search.
 constexpr int64_t kRecentElectionTimeouts = 3;
-// A starved host has long pauses at irregular intervals, so each one counts for this much longer.
+// A member is "starved" if it is short of processor time. It then has long pauses at irregular
+// intervals, so each pause counts for this many election timeouts more than other signs do.
 constexpr int64_t kStarvedElectionTimeouts = 2;
+// Durations in a peer's report are cut to this, which is far from an overflow.
 constexpr member::Span kReportedSpanMax = std::chrono::hours(1);
 
 Channel StreamForBody(const Buffer& body) {
@@ -99,6 +109,7 @@ class Router final : public Peers, private Host {
  public:
   explicit Router(RouterParams params)
       : p_(params),
+        // The number 0 stands for an unknown process.
         process_(params.process | 1),
         bypassed_(p_.metrics.AddGauge("mainstay_peer_links_bypassed",
                                       "Number of peers that this member reaches only by a detour, "
@@ -126,21 +137,24 @@ class Router final : public Peers, private Host {
     PathSelector paths;
     uint64_t process = 0;  // The process that has passed the lineage check, or 0.
     // The paths of the two streams' traffic, as the host and the log know them.
-    std::array<Path, 2> announced{Path::Direct(Channel::kMessages),
-                                  Path::Direct(Channel::kAppends)};
+    std::array<Path, 2> applied_paths{Path::Direct(Channel::kMessages),
+                                      Path::Direct(Channel::kAppends)};
     member::LatestReport latest{};
-    int64_t reported_at = 0, starved_at = INT64_MIN;  // These are ticks.
+    // The ticks at which the peer's last report arrived, and at which it last said it was starved.
+    int64_t reported_at = 0, starved_at = INT64_MIN;
   };
+  // A call of this member that may travel in envelopes, and that has no response yet.
   struct OpenCall {
     MemberId to;
-    uint64_t process;
+    uint64_t process;  // The process of `to` that was asked.
     Call call;
     MonoTime deadline;
     int64_t sent_at;  // A tick.
     CallDone done;
     bool dialed = false;  // True once the call has been sent over HTTP.
   };
-  // What is left to do after `mu_` is released. The host and the network may call the router back.
+  // What is left to do after `mu_` is released. The host and the network may call the router back,
+  // which would deadlock under the lock.
   struct Output {
     std::vector<raft::Message> envelopes;
     std::vector<MemberId> rerouted;
@@ -154,7 +168,7 @@ class Router final : public Peers, private Host {
       paths.CountBytes(Path::Direct(channel), bytes);
     });
   }
-  // A snapshot is sent as fast as its link allows.
+  // A snapshot is sent as fast as its link allows, so it always counts as congestion.
   void OnSnapshotData() override {
     MutexLock lock(mu_);
     queue_seen_at_ = tick_;
@@ -205,6 +219,7 @@ class Router final : public Peers, private Host {
     const auto found = peers_.find(id);
     return found != peers_.end() ? &found->second : nullptr;
   }
+  // A sign of congestion counts for an election timeout, which bridges the gaps between such signs.
   bool IsRecent(int64_t tick) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_) {
     return tick >= tick_ - p_.election_ticks;
   }
@@ -220,7 +235,7 @@ class Router final : public Peers, private Host {
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void PackCall(const Peer& to, uint64_t id, OpenCall& open, Output& out)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  void Announce(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
+  void ApplyPathChange(Peer& peer, Output& out) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   EnvelopeHeader NextPing(const Peer& to, const member::Report& report, MonoTime now) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   // Returns true if all links of this member count as congested.
@@ -242,7 +257,7 @@ class Router final : public Peers, private Host {
   Host* host_ = nullptr;  // Start() sets it and `self_`.
   MemberId self_;
   std::atomic<bool> running_{false};
-  std::atomic<bool> any_detour_{false};
+  std::atomic<bool> any_detour_{false};  // While it is false, Send() need not take `mu_`.
   std::atomic<bool> busy_{false};  // True if more than heartbeats were sent since the last tick.
 
   mutable Mutex mu_;
@@ -297,6 +312,7 @@ void Router::Track(const Members& members) {
     return std::ranges::count(members.members, entry.first, &PeerInfo::id) == 0;
   });
   for (const PeerInfo& member : members.members) {
+    // After Stop(), no peer may return, because calls to it would never be completed.
     if (running_ && member.id != self_) {
       peers_.try_emplace(member.id, Peer{member.id, PathSelector(tick_, p_.election_ticks)});
     }
@@ -331,6 +347,7 @@ member::LatestReport Router::ReportOf(MemberId id) const {
 
 // Addresses `header`, and adds an envelope to `out`. Adds none if the relay is out of reach.
 void Router::Pack(const Peer& to, Path path, EnvelopeHeader& header, Buffer payload, Output& out) {
+  MS_CHECK(!path.relayed() || path.via != to.id);  // A relay is a third member.
   const Peer* const hop = path.relayed() ? Find(path.via) : &to;
   if (hop == nullptr) {
     return;
@@ -355,7 +372,9 @@ void Router::Emit(Output out) {
   if (!out.envelopes.empty()) {
     p_.network.SendEnvelopes(std::move(out.envelopes));
   }
-  // Let the member repeat what may be stuck on the previous path.
+  // Messages may be stuck on the previous path. To the member, a switch therefore looks like a new
+  // connection, after which it repeats its appends, reads and proposals without waiting for a
+  // timeout.
   for (const MemberId id : out.rerouted) {
     host_->OnUnreachable(id);
     host_->OnConnected(id);
@@ -368,6 +387,7 @@ void Router::Send(std::vector<raft::Message> messages) {
   }
   if (any_detour_.load(std::memory_order_acquire)) {
     Output out;
+    const size_t count = messages.size();
     std::erase_if(messages, [&](const raft::Message& message) {
       if (host_->Refuses(message.to)) {
         return false;  // The network drops the message and reports that.
@@ -383,6 +403,7 @@ void Router::Send(std::vector<raft::Message> messages) {
       Pack(*peer, peer->paths.For(stream), header, raft::EncodeMessage(message).Flatten(), out);
       return true;
     });
+    MS_CHECK_LE(out.envelopes.size() + messages.size(), count);  // I1
     Emit(std::move(out));
   }
   p_.network.Send(std::move(messages));
@@ -400,6 +421,8 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
   out.set_held_ns(ping.held.count());
   out.set_lossy(ping.lossy);
   out.set_resting(ping.resting);
+  // A ping reports only what this member has seen itself. If it passed on the reports of others,
+  // two members would keep each other congested forever.
   out.set_sees_queue(IsRecent(queue_seen_at_));
   out.set_starved(IsRecent(starved_until_));
   WriteReport(report, *out.mutable_report());
@@ -411,15 +434,16 @@ EnvelopeHeader Router::NextPing(const Peer& to, const member::Report& report, Mo
   return header;
 }
 
-// The links of a host share its queue, and an entry travels on several links. So a queue anywhere can
-// delay any link. A starved member delays only its own links.
+// The links of a host share its queue, and an entry travels on several links. So a queue anywhere
+// can delay any link: if A's uplink is full of data for C, only C sees the queue, but A's streams
+// to B fall silent too. A starved member delays only its own links.
 bool Router::NoteCongestion(MonoTime now) {
   // Only a pause of this length can make a path look broken.
   if (now - std::exchange(ticked_at_, now) > PatienceTicks(p_.election_ticks) * p_.heartbeat) {
     starved_until_ = tick_ + kStarvedElectionTimeouts * p_.election_ticks;
   }
   for (const auto& [id, peer] : peers_) {
-    // etcd sends no pings that could be queued.
+    // A peer without a report may be etcd. It sends no pings, so all its data would look queued.
     queue_seen_at_ = peer.latest.report && peer.paths.SeesQueue() ? tick_ : queue_seen_at_;
   }
   return IsRecent(std::max({starved_until_, queue_seen_at_, queue_reported_at_}));
@@ -432,6 +456,8 @@ void Router::Tick(const member::Report& report) {
   {
     MutexLock lock(mu_);
     ++tick_;
+    // Leader placement acts on a change of fitness, so that news must not wait for the end of a
+    // rest.
     const bool has_news = std::exchange(was_unfit_, report.fitness.unfit) != report.fitness.unfit;
     if (busy_.exchange(false, std::memory_order_relaxed) || has_news) {
       busy_at_ = tick_;
@@ -441,9 +467,11 @@ void Router::Tick(const member::Report& report) {
     int bypassed = 0;
     for (auto& [id, peer] : peers_) {
       peer.paths.Tick(congested || IsRecent(peer.starved_at));
-      Announce(peer, out);
+      ApplyPathChange(peer, out);
       peer.latest.recent &= tick_ - peer.reported_at <= kRecentElectionTimeouts * p_.election_ticks;
       bypassed += peer.paths.status().bypassed ? 1 : 0;
+      // One link in trouble ends the rest on all links, because any of them may be needed for a
+      // detour. The same holds if a peer uses a relay.
       resting = resting && peer.paths.Calm() && !peer.latest.needs_relay();
     }
     for (auto& [id, peer] : peers_) {
@@ -452,6 +480,7 @@ void Router::Tick(const member::Report& report) {
       }
       EnvelopeHeader header = NextPing(peer, report, now);
       for (const Channel channel : {Channel::kMessages, Channel::kAppends, Channel::kPosts}) {
+        // A ping in a POST costs a whole request, so only a search sends one.
         if (channel != Channel::kPosts || peer.paths.Searches()) {
           const size_t padding = peer.paths.Pads(channel) ? kPingPadding.size() : 0;
           Pack(peer, Path::Direct(channel), header, Buffer::Static({kPingPadding.data(), padding}),
@@ -471,7 +500,8 @@ void Router::Tick(const member::Report& report) {
   Emit(std::move(out));
 }
 
-// Sends a ping to the member `id` through each other member.
+// Sends a ping to the member `id` through each other member. The ping carries the lineage claim,
+// which a direct connection would have in its HTTP headers. The host is asked for it outside `mu_`.
 void Router::Search(MemberId id, const member::Report& report, MonoTime now, Output& out) {
   std::string claim = host_->LineageClaimFor(id);
   MutexLock lock(mu_);
@@ -490,6 +520,7 @@ void Router::Search(MemberId id, const member::Report& report, MonoTime now, Out
 
 void Router::OnPing(const EnvelopeHeader& header, Path path) {
   const EnvelopeHeader::Ping& in = header.ping();
+  // Negative times from a faulty peer could overflow the subtractions in PathSelector.
   Ping ping{.tick = in.tick(),
             .sent = MonoTime(std::max<int64_t>(in.sent_ns(), 0)),
             .echo = MonoTime(std::max<int64_t>(in.echo_ns(), 0)),
@@ -508,9 +539,12 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
       if (const MemberId via(working.via()); via == raft::kNoMember) {
         ping.working.push_back(Path::Direct(ChannelOf(working.channel())));
       } else if (via != peer->id && peers_.contains(via)) {
+        // Only a third member can relay. This also bounds the paths that a peer can make up.
         ping.working.push_back(Path::Through(via));
       }
     }
+    // A restarted peer counts its ticks from 0 again, so the old state would take all its pings for
+    // outdated.
     if (std::exchange(peer->process, header.origin_process()) != header.origin_process()) {
       peer->paths = PathSelector(tick_, p_.election_ticks);
     }
@@ -520,23 +554,25 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
       queue_reported_at_ = in.sees_queue() ? tick_ : queue_reported_at_;
       peer->starved_at = in.starved() ? tick_ : peer->starved_at;
     }
+    // Otherwise the echo and the list of paths describe an earlier process of this member, or none.
     if (header.target_process() == process_) {
       peer->paths.OnEcho(ping, now);
     }
-    Announce(*peer, out);
+    ApplyPathChange(*peer, out);
   }
   Emit(std::move(out));
 }
 
 // Puts a change of the paths to `peer` into effect.
-void Router::Announce(Peer& peer, Output& out) {
+void Router::ApplyPathChange(Peer& peer, Output& out) {
   const std::array<Path, 2> paths{peer.paths.For(Channel::kMessages),
                                   peer.paths.For(Channel::kAppends)};
-  if (std::exchange(peer.announced, paths) == paths) {
+  if (std::exchange(peer.applied_paths, paths) == paths) {
     return;
   }
   any_detour_.store(
       std::ranges::any_of(peers_, [](const auto& entry) { return entry.second.paths.detoured(); }));
+  // A return to the streams because the peer is silent must not be reported as a new connection.
   if (peer.paths.Responds()) {
     out.rerouted.push_back(peer.id);
   }
@@ -564,6 +600,8 @@ bool Router::OnMessage(raft::Message message) {
     MS_LOG(kWarn, "dropped a malformed envelope").Hex("from", message.from.value());
     return true;
   }
+  // A peer of another lineage may still have an open stream. It is neither served nor used as a
+  // relay.
   if (host_->Refuses(message.from)) {
     return true;
   }
@@ -577,6 +615,7 @@ bool Router::OnMessage(raft::Message message) {
   if (!Admit(header, path)) {
     return true;
   }
+  MS_CHECK(header.has_ping() || header.target_process() == process_);  // I3
   const Buffer& payload = message.payload;
   if (header.has_ping()) {
     OnPing(header, path);
@@ -599,8 +638,10 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
     const Peer* const target = Find(MemberId(header.target()));
     const std::optional<Channel> channel =
         target != nullptr ? target->paths.HopChannel() : std::nullopt;
-    // Only the origin may ask for a relay (invariant I2).
-    if (!channel || MemberId(header.origin()) != envelope.from || !peers_.contains(envelope.from)) {
+    // Only the origin may ask for a relay (I2). The target relies on this check too, because it
+    // cannot see who has sent the envelope to the relay.
+    const bool comes_from_origin = MemberId(header.origin()) == envelope.from;
+    if (!channel || !comes_from_origin || !peers_.contains(envelope.from)) {
       return;
     }
     relayed_bytes_.Add(static_cast<double>(envelope.payload.size()));
@@ -612,26 +653,32 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
   Emit(std::move(out));
 }
 
-// Checks the origin of an envelope (invariant I3). The network has checked only the last hop.
+// Checks the origin of an envelope (I3). The network has checked only the last hop.
 bool Router::Admit(const EnvelopeHeader& header, Path path) {
   const MemberId origin(header.origin());
   const bool refused = host_->Refuses(origin);
   {
     MutexLock lock(mu_);
     Peer* const peer = Find(origin);
-    if (peer == nullptr || header.origin_process() == 0 ||
-        (path.relayed() && !peers_.contains(path.via))) {
+    const bool relay_is_unknown = path.relayed() && !peers_.contains(path.via);
+    // The process 0 would match a peer whose process has not been checked yet.
+    if (peer == nullptr || relay_is_unknown || header.origin_process() == 0) {
       return false;
     }
     if (!refused && header.origin_process() == peer->process) {
       peer->paths.OnData(path);
+      // A ping need not name this process, because pings are how the origin learns its number.
       return header.has_ping() || header.target_process() == process_;
     }
   }
+  // The process is new, or was refused. Only a ping can introduce it. The network has checked the
+  // lineage of a direct ping. A relayed one carries a claim, which is checked here.
   return header.has_ping() &&
          (!path.relayed() || host_->AdmitLineage(origin, header.ping().lineage_claim()).ok());
 }
 
+// Passes the Raft message in an envelope to the member. Admit() has checked only `origin`, so the
+// message must be its own. Otherwise A could send B a vote in the name of C.
 bool Router::Deliver(MemberId origin, const Buffer& payload) {
   StatusOr<raft::Message> message = raft::DecodeMessage(payload);
   if (!message.ok() || message->to != self_ ||
@@ -644,8 +691,9 @@ bool Router::Deliver(MemberId origin, const Buffer& payload) {
 
 // ---- Calls
 
-// A lease renewal is urgent and may be repeated, so it never depends on an HTTP connection alone, which
-// may have died unnoticed. Other calls use envelopes only while the link is in trouble.
+// A lease renewal is urgent and may be repeated, so it never depends on an HTTP connection alone,
+// which may have died unnoticed. Other calls use envelopes only while the link is in trouble. They
+// are sent once, in an envelope or over HTTP, because it may not be safe to execute them twice.
 void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
   if (kStoreRoute.Matches(call.path)) {
     // A snapshot cannot take a detour, so the caller must find a member that it reaches directly.
@@ -657,12 +705,16 @@ void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, 
   {
     MutexLock lock(mu_);
     const Peer* const peer = Find(to);
-    if (peer != nullptr && peer->process != 0 && !refused && calls_.size() < kCallsMax &&
-        call.body.size() <= kCallBytesMax &&
-        (renews || (peer->paths.Troubled() && peer->paths.Responds()))) {
+    // A peer whose process is unknown has sent no ping, and may be etcd.
+    const bool takes_envelopes = peer != nullptr && peer->process != 0 && !refused;
+    const bool within_limits = calls_.size() < kCallsMax && call.body.size() <= kCallBytesMax;
+    const bool needs_detour = takes_envelopes && peer->paths.Troubled() && peer->paths.Responds();
+    if (takes_envelopes && within_limits && (renews || needs_detour)) {
       const uint64_t id = ++last_call_;
       OpenCall& open =
           calls_[id] = {to, peer->process, call, p_.clock.Now() + timeout, 0, std::move(done)};
+      // If no envelope can be sent now, the call goes over HTTP below. It stays in `calls_`, so
+      // that a renewal can still be repeated in an envelope. The first result completes it.
       done = [this, to, id](StatusOr<CallResponse> result) { Complete(to, id, std::move(result)); };
       if (peer->paths.Responds()) {
         PackCall(*peer, id, open, out);
@@ -701,6 +753,8 @@ void Router::TickCalls(MonoTime now, Output& out) {
         failed.emplace_back(open.to, id, absl::DeadlineExceededError("timeout"));
       } else if (peer == nullptr || peer->process != open.process ||
                  (!renews && peer->paths.Silent())) {
+        // No response will come from a process that has ended. A call to a silent peer is not
+        // repeated, so it fails now instead of at its deadline. A renewal waits for a path.
         failed.emplace_back(open.to, id, Unavailable("the contact with the member was lost"));
       } else if (renews && peer->paths.MayHaveLost() && tick_ - open.sent_at >= kRepeatTicks) {
         if (peer->paths.Responds()) {
@@ -731,6 +785,7 @@ void Router::Complete(MemberId from, uint64_t id, StatusOr<CallResponse> result)
   {
     MutexLock lock(mu_);
     const auto open = calls_.find(id);
+    // A repeated call can have several responses, and only the member that was asked may respond.
     if (open == calls_.end() || open->second.to != from) {
       return;
     }
@@ -740,6 +795,7 @@ void Router::Complete(MemberId from, uint64_t id, StatusOr<CallResponse> result)
   done(std::move(result));
 }
 
+// Serves a call that has arrived in an envelope, with the same limits as for a call over HTTP.
 void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
   const MemberId origin(header.origin());
   const EnvelopeHeader::Request& request = header.request();
@@ -755,6 +811,8 @@ void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
     {
       MutexLock lock(mu_);
       serving_.erase({process, id});
+      // A restarted origin numbers its calls from 1 again, and would take this response for the
+      // answer to another call (I3).
       if (const Peer* const peer = Find(origin); peer != nullptr && peer->process == process) {
         Pack(*peer, peer->paths.For(StreamForBody(payload)), reply, payload, out);
       }
