@@ -16,6 +16,7 @@ PendingReads::PendingReads(DriverContext& context, MetricRegistry& metrics)
 
 void PendingReads::Submit(Responder responder) {
   PendingRead read{std::move(responder), c_.clock.Now() + c_.options.request_timeout()};
+  // The counter also covers the reads that wait in the applier, which the inbox does not see.
   if (c_.shared.reads_pending.fetch_add(1) >= kReadsPendingMax ||
       !inbox_.TryPost(std::move(read))) {
     c_.shared.reads_pending.fetch_sub(1);
@@ -35,6 +36,8 @@ bool PendingReads::Run() {
 }
 
 void PendingReads::RequestReadIndexes() {
+  // The core would fail the reads at once. They wait instead, so that an election does not fail
+  // them.
   if (c_.core.leader() == raft::kNoMember) {
     return;
   }
@@ -66,6 +69,8 @@ void PendingReads::OnResult(const raft::ReadResult& result) {
 }
 
 void PendingReads::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
+  // A member that stays without a leader is probably partitioned. An early error lets its clients
+  // try another member, and a read is always safe to repeat.
   const bool cut_off = leaderless >= c_.options.election_timeout;
   for (auto it = groups_.begin(); it != groups_.end();) {
     std::erase_if(it->second.reads, [&](PendingRead& read) {
@@ -88,7 +93,7 @@ void PendingReads::Fail(PendingRead& read, Error error, Counter& counter) {
 
 void PendingReads::FailAll(Error error) {
   inbox_.Close();
-  Run();
+  Run();  // Moves the reads of the inbox into `groups_`.
   for (auto& [token, group] : std::exchange(groups_, {})) {
     for (PendingRead& read : group.reads) {
       Fail(read, error, failed_total_);

@@ -47,7 +47,7 @@ class PendingReads {
  private:
   struct Group {
     std::vector<PendingRead> reads;
-    bool requested = false;
+    bool requested = false;  // True while the Raft core has a ReadIndex request for the group.
   };
   void Fail(PendingRead& read, Error error, Counter& counter);
 
@@ -55,7 +55,7 @@ class PendingReads {
   Counter& slow_total_;
   Counter& failed_total_;
   Inbox<PendingRead> inbox_{c_, kReadsPendingMax};
-  uint64_t next_token_ = 1;
+  uint64_t next_token_ = 1;  // The token 0 is StampSender::kProbeToken.
   // The waiting reads, grouped by ReadIndex request. The key is the request's token. Tokens
   // increase, so the oldest group is first.
   std::map<uint64_t, Group> groups_;

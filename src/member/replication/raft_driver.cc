@@ -1,3 +1,4 @@
+// raft_driver.h describes the role of RaftDriver. The comment on RunOnce() explains one round.
 #include "member/replication/raft_driver.h"
 
 #include <algorithm>
@@ -88,13 +89,15 @@ void RaftDriver::CompactLog(Index index) {
 }
 
 bool RaftDriver::Step(raft::Message message) {
+  // A real snapshot arrives through SnapshotReceiver. If the core accepted this one, there would be
+  // no store to install, and the member would abort.
   if (message.type == raft::MessageType::kSnap) {
     MS_LOG(kWarn, "dropping a snapshot message that arrived without snapshot data")
         .Hex("from", message.from.value());
     return true;
   }
   // Limit the total size of the queued entries. A message without entries, such as a heartbeat or a
-  // vote, is exempt from this limit.
+  // vote, is exempt from this limit, so that a flood of entries cannot cause an election.
   const size_t bytes = EntryBytesOf(message);
   const bool fits =
       bytes == 0 || message_bytes_.fetch_add(bytes) < c_.options.budgets.received_entry_bytes;
@@ -120,46 +123,79 @@ bool RaftDriver::MayRunInline() const {
 
 // ---- Input to the Raft core
 
+// One round has five phases. It passes all input to the Raft core before it takes the output, so
+// that the input of a round shares one WAL write, its appends and one ReadIndex round. (Only an
+// incoming snapshot makes the driver take the output earlier.)
+//
+// The order of the phases is fixed. Within a phase, a comment names each order that matters. The
+// other calls could go anywhere in their phase. They take their work from independent queues, so
+// their order is as arbitrary as the order in which that work arrives.
 bool RaftDriver::RunOnce() {
   if (c_.shared.fatal.raised()) {
     return false;
   }
+  // Phase 1: Tell the core what it may do, before a tick or a message makes it act. A member whose
+  // store is faulty must not campaign, and one that has lost its log must not vote as if it had it.
   c_.core.SetMayLead(c_.shared.repair.may_lead_and_apply());
   PollLostLog();
   const MonoTime now = c_.clock.Now();
+  // This call only has to precede the output, in which the core starts ReadIndex rounds.
   read_pacer_.BeginRound(now, controller_.sampler().latest().congested());
+
+  // Phase 2: Pass on what has happened.
   const bool ticked = Tick(now);
   bool any = ticked;
+  // The progress of the WAL and of the applier comes before the messages. With outdated values,
+  // this member would drop appends because too much seems unpersisted, or a configuration change
+  // because the previous one seems unapplied.
   any |= PollPersisted();
   any |= snapshots_.FinishSwitch();
   any |= PollApplied();
   any |= events_.Drain([this](const PeerEvent& event) { OnEvent(event); });
-  any |= ProposeHeld();  // They get free space before newer proposals do.
+  // Forwarded proposals that wait for disk space get it before those in the new messages do.
+  any |= ProposeHeld();
   any |= messages_.Drain([this](raft::Message& message) { OnMessage(message); });
   any |= snapshots_.RunIncoming();
-  any |= snapshots_.RunOutgoing(Index(last_applied_));
+  any |= snapshots_.RunOutgoing(Index(last_applied_));  // It uses the result of PollApplied().
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
+
+  // Phase 3: Decide about the leadership. This follows phase 2, so that a heartbeat or a finished
+  // sync that was only waiting in a queue does not count as missing. FollowWrite() measures for
+  // Control(), and so precedes it.
   controller_.sampler().FollowWrite(last_persisted_seq_);
   if (ticked) {
     Control(now);
   }
   any |= transfers_.Run();
   if (transfers_.Settle(c_.clock.Now())) {
-    proposals_.Retry();
+    proposals_.Retry();  // The core takes no proposals during a transfer.
     any = true;
   }
-  any |= ProposeHeld();  // An election or a transfer may just have ended.
+
+  // Phase 4: Pass on the waiting requests. They are the last input, so that they go to the newest
+  // leader and not to one that this round has deposed. An election or a transfer may just have
+  // ended, so ProposeHeld() runs again. It feeds proposals_.Run(), and so precedes it.
+  any |= ProposeHeld();
   any |= proposals_.Run();
   any |= reads_.Run();
+
+  // Phase 5: Carry out the output, and then close the round.
   any |= HandleAllOutput();
+  // Phase 2 may have queued a new store for the applier even if the core has no output. This call
+  // could go anywhere after that phase.
   FlushToApply();
+  // Any earlier, this would drop the data of a snapshot whose message is still in the output.
   snapshots_.EndRound();
+  // Any earlier, the admitted entries would count neither as admitted nor as logged.
   disk_guard_.EndRound();
+  // The core starts a ReadIndex round only when its output is taken.
   read_pacer_.EndRound(now);
+  // The host must find the new leader in `c_.shared`, where the output has just published it.
   if (const auto succession = transfers_.PollHandedOver()) {
     host_.OnHandedOver(succession->term, succession->fault_began);
     any = true;
   }
+  // Replies go last, because any phase can add some.
   if (any) {
     c_.replies.Flush();
     metrics_.pending.Set(static_cast<double>(pending_count()));
@@ -174,11 +210,15 @@ bool RaftDriver::Tick(MonoTime now) {
   const auto late = (now - next_tick_) / c_.options.heartbeat;
   if (late > kRaftTicksLateMax) {
     next_tick_ = now;
+    // Another leader may have been elected during the pause. Until this member would have noticed
+    // that, it must confirm its leadership before it renews a lease.
     c_.shared.leadership.DoubtUntil(now + c_.options.deposed_leader_max());
   }
   next_tick_ += c_.options.heartbeat;
   c_.shared.leadership.OnTick(now, c_.options.heartbeat);
   if (c_.core.leader() != raft::kNoMember) {
+    // An election follows its cause within two election timeouts. Older evidence has led to none,
+    // and must not be given as the cause of a later leader change.
     c_.leader_log.OnLeaderAlive(now - 2 * c_.options.election_timeout);
   }
   c_.core.Tick();
@@ -202,6 +242,7 @@ bool RaftDriver::Tick(MonoTime now) {
   return true;
 }
 
+// Lets the Controller judge this member's health, and starts the handover that it may decide on.
 void RaftDriver::Control(MonoTime now) {
   progress_.proposals_wait = proposals_.stamps().undelivered_since() != kNever;
   progress_.reads_wait = reads_.waiting();
@@ -234,6 +275,8 @@ void RaftDriver::MaybeShortenElectionTimeout() {
   }
 }
 
+// Tells the core once LogRepair has found that this member has lost Raft data. The member may have
+// forgotten votes and acknowledged entries, so it must not count toward a quorum.
 void RaftDriver::PollLostLog() {
   if (c_.shared.repair.log() == LogPhase::kMissing && !c_.core.recovering()) {
     c_.core.BeginRecovery();
@@ -289,6 +332,7 @@ bool RaftDriver::PollApplied() {
     any = true;
   }
   const uint64_t compact = compact_to_.load(std::memory_order_acquire);
+  // The core may discard only entries that it knows to be applied, and it learns that with a delay.
   if (compact > compacted_to_ && compact <= last_applied_) {
     compacted_to_ = compact;
     c_.core.CompactLog(Index(compact));
@@ -300,33 +344,43 @@ bool RaftDriver::PollApplied() {
 void RaftDriver::OnMessage(raft::Message& message) {
   PollLostLog();  // LogRepair may have let this message pass because it has just found the loss.
   const MessageExtension extension = ExtensionOf(message);
+  // A deposed leader's heartbeat must not count as a sign of a working leader.
   if (message.term >= c_.core.term()) {
     ObserveMessage(message, extension);
   }
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
     message_bytes_ -= bytes;
-    // A leader with more memory may send more than this member can hold. It repeats what is dropped.
+    // A leader with more memory may send more than this member can hold. It repeats what is
+    // dropped.
     if (message.type == raft::MessageType::kApp &&
         c_.core.unpersisted_bytes() > c_.options.budgets.received_entry_bytes) {
       return;
     }
-    // A follower repeats a proposal only if it is dropped before its stamp is recorded.
-    if ((message.type == raft::MessageType::kProp &&
-         (!c_.core.HasRoomFor(bytes) || !stamp_receiver_.Admit(message, extension))) ||
-        !disk_guard_.Admit(message, bytes)) {
+    // The order of these three checks matters. Once a stamp is recorded, the leader acknowledges
+    // the batch and the follower never repeats it. So a batch for which the core has no room is
+    // dropped before that. DiskGuard holds the proposals that it refuses and proposes them later,
+    // so it must see only the first copy of a batch.
+    if (message.type == raft::MessageType::kProp &&
+        (!c_.core.HasRoomFor(bytes) || !stamp_receiver_.Admit(message, extension))) {
+      return;
+    }
+    if (!disk_guard_.Admit(message, bytes)) {
       return;
     }
   }
   if (message.type == raft::MessageType::kProp) {
     message.term = Term(0);  // The stamp has been checked, and Raft takes no proposal with a term.
   }
+  // The core ignores such a vote silently. The operator would see running members that elect no
+  // leader, and no reason for it.
   if (message.type == raft::MessageType::kPreVoteResp &&
       !c_.core.Counts(message.from, message.directory) && vote_warnings_.Allow(c_.clock.Now())) {
     MS_LOG(kWarn, "not counting a vote from a data directory that does not hold its member's place")
         .Hex("remote-peer-id", message.from.value())
         .Str("advice", "start the other members, or see docs/operations/quorum-loss.md");
   }
+  // The first election that this member sees is recorded as part of the startup, not as a failure.
   if (message.type == raft::MessageType::kVote && !progress_.seen_leader) {
     c_.leader_log.Note(LeaderChangeCause::kStartup, c_.clock.Now());
   }
@@ -339,6 +393,8 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
     case raft::MessageType::kHeartbeat:
     case raft::MessageType::kApp:
       progress_.heard_leader = true;
+      // The flag also shows that the message has an extension. Those of etcd and most appends do
+      // not.
       if (extension.checks_stamps()) {
         progress_.leader_commit = Index(extension.leader_commit());
         proposals_.stamps().OnLeaderMessage(message.term, extension);
@@ -360,6 +416,9 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
   }
 }
 
+// Tells Leadership when a quorum of voters has responded. A leader that is cut off thereby stops
+// renewing leases on its own, before its successor can expire them. The time is that of the first
+// response, because the whole quorum is known to have responded only at or after that time.
 void RaftDriver::NoteFollowerHeard(MemberId follower) {
   const raft::Voters& voters = c_.conf_state.voters;
   if (std::ranges::count(voters, follower) == 0) {
@@ -375,6 +434,7 @@ void RaftDriver::NoteFollowerHeard(MemberId follower) {
   }
 }
 
+// Passes on the forwarded proposals that DiskGuard has held for lack of disk space or of a leader.
 bool RaftDriver::ProposeHeld() {
   std::vector<PendingProposal> held = disk_guard_.TakeHeld();
   if (held.empty()) {
@@ -441,6 +501,8 @@ bool RaftDriver::HandleAllOutput() {
 }
 
 void RaftDriver::HandleOutput(raft::Output output) {
+  // A conflict proves that some member has lost durable Raft data. Nothing in this output may take
+  // effect then, because it could spread the damage.
   if (output.conflict) {
     c_.shared.fatal.Raise(host_.OnConflict(*output.conflict));
   }
@@ -460,6 +522,8 @@ void RaftDriver::HandleOutput(raft::Output output) {
   } else {
     MS_FAILPOINT(raftBeforeFollowerSend);
   }
+  // Messages leave before the WAL write, so that the disks of the leader and the followers work in
+  // parallel. The core itself holds back the messages that must wait for a sync.
   snapshots_.SendSnapshots(&output.messages);
   for (raft::Message& message : output.messages) {
     AddExtension(message);
@@ -494,8 +558,9 @@ void RaftDriver::HandleOutput(raft::Output output) {
 }
 
 void RaftDriver::AddExtension(raft::Message& message) {
-  // A follower learns of a new leader from an append, before the first heartbeat. A msgappv2 stream
-  // would drop the extension of the later appends.
+  // Heartbeats carry the extension, and so do the first appends of a term. A follower learns of a
+  // new leader from an append, and would forward proposals without stamps until the first
+  // heartbeat. A msgappv2 stream would drop the extension of the later appends.
   const bool opens_term =
       message.type == raft::MessageType::kApp && message.log_term != message.term;
   if (message.type == raft::MessageType::kHeartbeat || opens_term) {
@@ -514,6 +579,7 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   const bool leads = state.role == raft::Role::kLeader;
   const bool has_leader = state.leader != raft::kNoMember;
   RecordLeaderChange(state, now);
+  // Only the current leader's commit index shows whether this member lags.
   if (state.term != leadership.term()) {
     progress_.leader_commit = Index(0);
   }
@@ -530,6 +596,8 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   if (has_leader) {
     proposals_.OnNewLeader(now);
   }
+  // The applier is told when this member starts or stops leading, and in which term, because only
+  // the leader of the current term may expire leases.
   if (leads != leadership.leads() || (leads && state.term != leadership.term())) {
     if (leads) {
       proposals_.OnElected(now);
@@ -555,6 +623,7 @@ void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) 
     // The leader has stepped down by itself, and not because of a higher term.
     controller_.OnSteppedDown();
   } else if (state.role != raft::Role::kFollower && !before.leads()) {
+    // This member has begun to campaign, or has won.
     c_.leader_log.Note(progress_.seen_leader ? kNoHeartbeat : kStartup, now);
   }
   if (state.leader != raft::kNoMember) {
@@ -575,6 +644,8 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     disk_guard_.OnLogged(output.entries);
     progress_.last = output.entries.empty() ? Index(0) : output.entries.back().index;
   }
+  // A leader must not renew a lease whose revocation is in its log but not applied yet. The client
+  // would be promised a TTL for a lease that is about to vanish.
   if (c_.core.role() == raft::Role::kLeader) {
     for (const raft::Entry& entry : output.entries) {
       if (const std::optional<LeaseId> lease = PeekRevokedLease(entry.data.view())) {
@@ -590,6 +661,8 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   if (output.snapshot) {
     item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
   }
+  // The sampler compares the leader's own sync with the time to commit, to find a leader whose disk
+  // is slower than its followers'. A sole voter has nobody to compare with.
   if (!item.entries.empty() && c_.core.role() == raft::Role::kLeader && !SoleVoter()) {
     controller_.sampler().OnWrite(item.seq, item.entries.back().index);
   }
@@ -607,6 +680,8 @@ void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
   const bool leads_alone = leadership.leads() && SoleVoter();
   const MonoTime now = c_.clock.Now();
   for (raft::Entry& entry : committed) {
+    // A sole voter may serve linearizable reads without ReadIndex, but only once it has applied an
+    // entry of its own term. Before that, it may lack writes that were acknowledged earlier.
     if (leads_alone && leadership.sole_voter_from() == Index(0) &&
         entry.term == leadership.term()) {
       leadership.SetSoleVoterFrom(entry.index);
@@ -619,9 +694,11 @@ void RaftDriver::HandleCommitted(std::vector<raft::Entry>& committed) {
     }
     item.entry = std::move(entry);
   }
+  // The commits may have made room in the core, or have shown that proposals were lost.
   proposals_.Retry();
 }
 
+// Reads on the worker pool, because a slow disk must not delay heartbeats (I1 in raft_driver.h).
 void RaftDriver::ReadLog(const raft::LogRequest& request) {
   const bool taken = pool_.TrySubmit([this, request] {
     log_reads_.Post({request, log_.Read(request.first, request.end, request.bytes_max)});

@@ -1,14 +1,15 @@
 // RaftDriver connects the pure Raft state machine (raft::Core) to the rest of the member. In each
 // round it feeds the core with ticks, peer messages and the progress of the wal and apply threads,
 // and then carries out the core's output. Waiting requests are kept in the helper classes
-// PendingProposals, PendingReads, LeaderTransfers and SnapshotTraffic. All policy is in member/control,
-// which the Controller consults.
+// PendingProposals, PendingReads, LeaderTransfers and SnapshotTraffic. All policy is in
+// member/control, which the Controller consults. The comment on RunOnce() in raft_driver.cc
+// explains the order of a round.
 //
 // Role        Input comes from Proposer, WalTask (persisted writes), Applier (applied index and
 //             configuration changes) and the transport. Output goes to WalTask, Applier and the
 //             transport.
 // Invariants  I1 The driver never waits for the disk, for a lock that is held during disk I/O, or
-//                for another thread.
+//                for another thread. A wait would delay heartbeats, and could cause an election.
 //             I2 The persisted position and the applied index never decrease.
 // Threads     RunOnce() and NextWake() run on the raft thread. The owner calls FailAll() after that
 //             thread has stopped. The other methods are thread-safe.
@@ -85,8 +86,9 @@ class RaftDriver : public Task {
   // Queues a message from another member, which the transport has authenticated. Returns false if
   // the inbox is full.
   bool Step(raft::Message message);
-  // Queues an event. If the queue is full, a kUnreachable event is dropped. Dropping it is harmless,
-  // because the transport sends such events repeatedly.
+  // Queues an event. If the queue is full, a kUnreachable event is dropped. Dropping it is
+  // harmless, because the transport sends such events repeatedly. The other events come only once.
+  // A lost kSnapshotFailed, for example, would pause the replication to that follower.
   void Notify(PeerEvent event);
   // Fails all waiting requests with `error`. REQUIRES: the raft thread has stopped, and RunOnce()
   // is no longer called.
@@ -95,6 +97,7 @@ class RaftDriver : public Task {
   size_t pending_count() const { return proposals_.size() + disk_guard_.held(); }
 
  private:
+  // Bounds the memory while the raft thread is behind. Raft repeats the messages that are dropped.
   static constexpr size_t kMessagesPendingMax = 4096;
   struct LogRead {
     raft::LogRequest request;
@@ -164,6 +167,7 @@ class RaftDriver : public Task {
   // Results of WAL reads that ran on the worker pool. The queue needs no limit, because at most one
   // read is outstanding for each member.
   Inbox<LogRead> log_reads_{c_};
+  // One place is enough, because the applier waits for each change before it continues.
   Inbox<ConfRequest> conf_requests_{c_, 1};
   std::atomic<bool> configured_{false};
   std::atomic<uint64_t> compact_to_{0};

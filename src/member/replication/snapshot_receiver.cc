@@ -10,6 +10,8 @@
 namespace mainstay::member {
 namespace {
 
+// The free space is checked after this much data. A check needs system calls, so not every chunk
+// gets one. A longer step would need a larger reserve.
 constexpr uint64_t kSpaceCheckBytes = 4 << 20;
 // The space for what the new store has buffered, and for the data up to the next check.
 constexpr uint64_t kSnapshotReserveBytesMax = 32 << 20;
@@ -89,8 +91,10 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
     return InvalidArgument("the message holds no snapshot");
   }
   const MonoTime now = c_.clock.Now();
-  const bool moves = writes_pending_.load() > 0 || now - heard_at_.load() < kSilenceMax;
-  if (loading_.load() || (arriving_.load() != 0 && moves)) {
+  // A transfer that waits for this member's own disk is not stalled. Another one would be no
+  // faster.
+  const bool makes_progress = writes_pending_.load() > 0 || now - heard_at_.load() < kSilenceMax;
+  if (loading_.load() || (arriving_.load() != 0 && makes_progress)) {
     return Unavailable("another snapshot is being installed");
   }
   heard_at_.store(now);
@@ -104,9 +108,9 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
 // In any other case the data is discarded, and only the Raft message is processed.
 bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   const uint64_t index = arrival.message.snapshot->meta.index.value();
-  const bool for_parked =
+  const bool replaces_faulty_store =
       c_.shared.repair.apply_stopped() && index >= c_.shared.applied_index.load();
-  return for_parked || index > c_.shared.commit_index.load();
+  return replaces_faulty_store || index > c_.shared.commit_index.load();
 }
 
 Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>& chunks) {
@@ -115,6 +119,8 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
     return Superseded();
   }
   const bool first = std::exchange(begun_, arrival.number) != arrival.number;
+  // This is checked for each write, because the member may catch up from the log during the
+  // transfer.
   if (!Wanted(arrival)) {
     store_.reset();
   } else if (first) {
@@ -131,6 +137,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   }
   for (size_t i = 0; store_ && i < chunks.size(); ++i) {
     const uint64_t before = std::exchange(received_bytes_, received_bytes_ + chunks[i].size());
+    // On a small disk, the unit and the reserve are smaller, so the checks must be more frequent.
     const uint64_t step = std::min(kSpaceCheckBytes, static_cast<uint64_t>(c_.options.disk_unit()));
     if (before / step != received_bytes_ / step) {
       MS_RETURN_IF_ERROR(EnsureFreeSpace(arrival, chunks[i].size()));
@@ -154,6 +161,7 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 // All of these sizes are sizes on disk, after compression.
 Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes) {
   const std::string& member_dir = prepare_.member_dir;
+  // The current store is protected from truncation, unless it is itself the faulty one.
   const std::string in_use = c_.shared.repair.apply_stopped() ? "" : stores_.dir();
   const uint64_t new_store_bytes = store_ ? store_->DiskBytes() : 0;
   ShrinkGoal goal{.free_bytes = bytes + new_store_bytes / 4};
@@ -173,9 +181,12 @@ Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes)
                kSnapshotReserveBytesMax);
   const Status space = CheckFreeSpace(prepare_.files, member_dir, bytes, reserve);
   if (!space.ok()) {
+    // Ask the member to free space, so that the leader's next snapshot may fit.
     c_.shared.disk.Want(static_cast<int64_t>(bytes + reserve));
     c_.shared.disk.needs_ballast.store(true);
     const uint64_t index = arrival.message.snapshot->meta.index.value();
+    // If an earlier snapshot has failed too and is still needed, freeing space was not enough. Only
+    // then is StoreRepair told, because its remedy is to give up the current store.
     if (std::exchange(last_without_space_, index) > c_.shared.applied_index.load()) {
       c_.shared.disk.oversized_snapshot.store(index);
       c_.shared.disk.free_before_snapshot.store(free_before_);

@@ -34,6 +34,9 @@ namespace mainstay::member {
 
 class SnapshotReceiver {
  public:
+  // A transfer that delivers less than kProgressBytes in kSilenceMax is stalled. Without this rule,
+  // a leader that froze during a transfer would block its successor's snapshot until the connection
+  // timed out. The rate is so low that a slow but working link keeps its transfer.
   static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(5);
   static constexpr uint64_t kProgressBytes = 64 << 10;
   SnapshotReceiver(const Context& context,
@@ -97,7 +100,7 @@ class SnapshotReceiver {
   uint64_t faulty_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   // The free disk space when the snapshot began to arrive.
   int64_t free_before_ ABSL_GUARDED_BY(mu_) = 0;
-  // The index of the last snapshot that did not fit.
+  // The index of the last snapshot that did not fit on the disk. See EnsureFreeSpace().
   uint64_t last_without_space_ ABSL_GUARDED_BY(mu_) = 0;
   // The sequence number (Arrival::number) of the snapshot that `store_` is built from. Data with a
   // different number belongs to a new snapshot, which needs a new store.

@@ -22,8 +22,13 @@ constexpr std::chrono::nanoseconds kCatchUpStallMax = std::chrono::seconds(30);
 // a snapshot. The entries may be deleted once the WAL has grown by this many bytes since the
 // snapshot:
 //   min(kHeldLogBytesMin + 4 * snapshot size, max(kHeldLogBytesMax, snapshot size))
+// Without a limit, one slow follower could fill the leader's disk. With too low a limit, the
+// follower would need another snapshot as soon as it has installed one. A larger snapshot takes
+// longer, so the limit grows with its size.
 constexpr uint64_t kHeldLogBytesMin = 256 << 20;
 constexpr uint64_t kHeldLogBytesMax = uint64_t{4} << 30;
+// Each attempt scans the whole store. A follower that keeps failing, for example because its disk
+// is full, must not keep the leader busy with that.
 constexpr std::chrono::nanoseconds kSnapshotRetryMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kSnapshotRetryMax = std::chrono::minutes(1);
 
@@ -35,6 +40,8 @@ void SnapshotSender::Enqueue(SnapshotJob order) {
     const bool in_flight = std::ranges::any_of(holds_, [&](const LogHold& hold) {
       return hold.peer == order.peer && hold.need->in_flight.load();
     });
+    // A peer with a faulty store keeps asking while its snapshot is on the way, and must not get a
+    // second one.
     if (std::ranges::count(orders_, order) > 0 || (order.store_only && in_flight)) {
       return;
     }
@@ -115,6 +122,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
   const auto on_read = [in_flight, &clock = c_.clock, cancellations = cancellations_,
                         cancellations_before] {
     in_flight->progress_at.store(clock.Now());
+    // A snapshot normally gives way to requests. It must stop doing so if the writes outrun it.
     NoteBacklog(in_flight->wal_bytes.load(), in_flight->snapshot_bytes.load());
     return cancellations->load() == cancellations_before
                ? absl::OkStatus()

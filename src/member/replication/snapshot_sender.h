@@ -11,8 +11,8 @@
 // Threads     Request() runs on the raft thread and HoldFrom() on the timer thread. The other
 //             methods are thread-safe.
 // Limits      Requests for a peer are merged while its snapshot is being prepared. Constants in
-//             snapshot_sender.cc bound how long WAL entries are kept for a follower. A follower that
-//             exceeds those bounds needs a new snapshot.
+//             snapshot_sender.cc bound how long WAL entries are kept for a follower. A follower
+//             that exceeds those bounds needs a new snapshot.
 // Sources     etcd keeps its Raft log for 30 s after a snapshot was sent.
 #pragma once
 

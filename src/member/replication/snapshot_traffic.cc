@@ -65,7 +65,10 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
     // snapshot for `peer` is already waiting in `sources_` to be sent.
     return;
   }
-  if (at->match > Index(0) && at->match >= status.compacted.index && !unreadable_for_.erase(peer)) {
+  // A match index of 0 says nothing about the follower's log. If the WAL could not be read, the log
+  // only seems to suffice, and replication would fail at the same entry again and again.
+  const bool log_suffices = at->match > Index(0) && at->match >= status.compacted.index;
+  if (log_suffices && !unreadable_for_.erase(peer)) {
     // The snapshot is no longer needed, because the Raft log holds all entries that the follower
     // lacks. Report the snapshot as not sent, so that normal replication resumes.
     return c_.core.ReportSnapshot(peer, false);
@@ -88,6 +91,8 @@ void SnapshotTraffic::Tick(MonoTime now) {
       need.log_from.store(at->match.value());
       need.progress_at.store(now);
     }
+    // Under load, even a healthy follower can always be just behind the current commit index. So it
+    // has caught up once it has what was committed a tick ago.
     return at == nullptr || at->match >= commit_at_last_tick_;
   });
   commit_at_last_tick_ = status.commit;
@@ -99,7 +104,7 @@ void SnapshotTraffic::SendSnapshots(std::vector<raft::Message>* messages) {
       return false;
     }
     const auto source = sources_.find(message.to);
-    MS_CHECK(source != sources_.end());
+    MS_CHECK(source != sources_.end());  // I1 in snapshot_traffic.h
     MS_LOG(kInfo, "sending a snapshot")
         .Hex("to", message.to.value())
         .Unsigned("snapshot-index", message.snapshot->meta.index.value());
@@ -128,6 +133,9 @@ void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
     message.term = c_.core.term();
     message.from = c_.core.leader();
   }
+  // A snapshot without a term replaces a faulty store (SendOutsideRaft()). SwitchStore() accepts it
+  // only if its last entry is known to be committed, and there may be no leader to say so. The
+  // sender has applied that entry, which proves it just as well.
   if (const Term sender_term(ExtensionOf(message).sender_term());
       message.term == Term(0) && sender_term != Term(0) && c_.shared.repair.apply_stopped()) {
     c_.core.ReportApplied(message.snapshot->meta.id(), sender_term);
@@ -167,8 +175,8 @@ void SnapshotTraffic::OnPersisted(uint64_t seq) {
 bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
   const bool another_comes =
       !installing_.empty() || c_.shared.installs.load(std::memory_order_acquire) != installs_sent_;
-  if (incoming.prepared == nullptr || another_comes ||
-      c_.shared.repair.store() != StorePhase::kParked ||
+  const bool awaits_store = c_.shared.repair.store() == StorePhase::kParked && !another_comes;
+  if (incoming.prepared == nullptr || !awaits_store ||
       !c_.core.FitsStore(incoming.prepared->meta)) {
     return false;
   }

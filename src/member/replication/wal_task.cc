@@ -15,6 +15,8 @@ Status WalTask::Write(const WalItem& item) {
     // The old store is deleted after the installation, so the new store must not be behind it.
     MS_CHECK_GE(item.install->meta.index.value(), c_.shared.applied_index.load());
   }
+  // A snapshot that replaces a faulty store leaves the WAL alone. The WAL is intact, and may hold
+  // acknowledged entries beyond the snapshot.
   if (item.install && item.install->keeps_log) {
     MS_RETURN_IF_ERROR(
         SetCurrentStore(c_.files, c_.member_dir, item.install->store_dir, item.install->meta.id()));
@@ -90,11 +92,14 @@ bool WalTask::RunOnce() {
   MS_FAILPOINT(raftAfterSave);
   c_.shared.wal_bytes.fetch_add(bytes, std::memory_order_relaxed);
   c_.shared.wal_last_index.store(last.value(), std::memory_order_release);
+  // Let the timer thread free disk space now. Its regular run once a second is not enough, because
+  // large requests write hundreds of megabytes in that time.
   if (unreported_bytes_ += bytes; unreported_bytes_ >= c_.options.wal_segment_bytes / 4) {
     unreported_bytes_ = 0;
     c_.shared.wal_grew.store(true);
     c_.shared.timer.Wake();
   }
+  // Items that do not come from the Raft core, such as a release of old segments, have no number.
   if (seq != 0) {
     c_.shared.persisted_seq.store(seq, std::memory_order_release);
     c_.shared.raft.Wake();
