@@ -64,7 +64,8 @@ class Acceptor::MessageSink : public net::StreamSink {
     if (const Refusal refusal = acceptor_.CheckMessage(*message); refusal.status != 0) {
       return Fail(refusal.status, refusal.text);
     }
-    // An envelope counts only on a channel, where its sender is checked.
+    // An envelope is dropped here. The Router trusts its `from` field, which is compared with the
+    // sender only on the streams and on kEnvelopesPath.
     if (!IsEnvelope(*message) && !context.host.OnMessage(*std::move(message))) {
       return Fail(kHttpInternalError, "error processing raft message");
     }
@@ -116,6 +117,7 @@ class Acceptor::EnvelopeSink : public net::StreamSink {
     const LinkContext& context = acceptor_.links_->context();
     context.host.OnData(from_, Channel::kPosts, bytes.size());
     for (raft::Message& envelope : envelopes) {
+      // The Router trusts `from`. A plain Raft message would also bypass CheckMessage() here.
       if (!IsEnvelope(envelope) || envelope.from != from_ || envelope.to != context.identity.self) {
         return false;
       }
@@ -218,6 +220,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     return discard();
   }
   const LinkContext& context = links_->context();
+  // The next two responses reveal no data and change nothing, so their senders are not checked.
   if (head.path == "/raft/probing") {
     stream.Respond(kHttpOk, {{"Content-Type", "text/plain; charset=utf-8"}},
                    Buffer::Copy(ProbeResponse(context.loop.clock().WallNow())));
@@ -255,6 +258,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     }
     return std::make_unique<MessageSink>(*this, stream);
   }
+  // Everything else is a call. A joining member does not know the cluster ID yet, so a call may
+  // lack it.
   const std::string_view theirs = head.headers.Get("x-etcd-cluster-id");
   if (!theirs.empty() && theirs != HexId(cluster_.value())) {
     return Reject(stream, {kHttpPreconditionFailed, std::string(kClusterMismatch)});
@@ -300,6 +305,8 @@ std::unique_ptr<net::StreamSink> Acceptor::Reject(net::Stream& stream,
 Refusal Acceptor::Admit(const net::Headers& headers) {
   const Identity& identity = links_->context().identity;
   const bool same_cluster = headers.Get("x-etcd-cluster-id") == HexId(identity.cluster.value());
+  // Report an unknown sender before it is rejected. It may show that this member is the one in the
+  // wrong cluster (docs/concepts/one-cluster.md).
   if (!same_cluster || links_->FindMember(SenderOf(headers)) == nullptr) {
     links_->context().host.OnUnknownCaller(PeerUrlsOf(headers), same_cluster);
   }
@@ -350,7 +357,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
         .Hex("remote-peer-id-from", from.value());
     return refuse(kHttpGone, "removed member");
   }
-  // A member that has replaced another at the same address dials itself while it replays the log.
+  // A member that has replaced another at the same address dials itself while it replays the log,
+  // because the old member is still listed. That is expected, so it causes no warning.
   if (from == identity.self) {
     return refuse(kHttpNotFound, "error sender not found");
   }

@@ -58,8 +58,8 @@ class Acceptor : public net::Handler {
   // Checks a Raft message that arrived in a POST request. Returns an HTTP error if the sender has
   // been removed from the cluster, or if the message is addressed to another member.
   Refusal CheckMessage(const raft::Message& message) const;
-  // Checks the version, the cluster ID and the lineage of a request's sender. If the sender is not a
-  // known member yet, also records its URLs (Links::AddRemote()) so that Raft can reply.
+  // Checks the version, the cluster ID and the lineage of a request's sender. If the sender is not
+  // a known member yet, also records its URLs (Links::AddRemote()) so that Raft can reply.
   Refusal Admit(const net::Headers& headers);
   // Checks that a request's sender belongs to this member's lineage. This keeps an old member from
   // rejoining a cluster that was restored without it.

@@ -51,6 +51,8 @@ class OutgoingCall : public net::ResponseSink {
     if (ended.ok()) {
       return std::exchange(done_, nullptr)(std::move(response_));
     }
+    // Try another URL only if the request cannot have arrived. A call may not be safe to execute
+    // twice.
     if (ended.never_sent() && next_url_ < urls_.size()) {
       return TryNext();
     }
@@ -110,10 +112,12 @@ void Caller::SendCall(MemberId to,
   if (urls.empty() || calls_.size() >= kCallsMax) {
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
   }
+  // A member of another lineage has other data, so its answers would be wrong for this cluster.
   if (context_.host.Refuses(to) && !IsServedToAnyLineage(call.path)) {
     return done(
         WithCause(Unavailable("the member belongs to another lineage"), Cause::kOtherLineage));
   }
+  // A flood of calls must not use up the file descriptors that the WAL and the store need.
   net::ConnectionLimit::Slot slot;
   if (connections_ != nullptr) {
     slot = connections_->Acquire(net::ConnectionKind::kOutgoing);

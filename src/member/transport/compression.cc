@@ -16,7 +16,8 @@ namespace {
 // like this, because a zstd frame begins with the byte 0x28.
 constexpr std::string_view kEscape("\0\1", 2);
 
-// The limits on remembered payloads. They are needed only until all followers have been served.
+// The limits on remembered payloads. They are needed only until all followers have been served. A
+// follower that is later than this merely costs a second compression.
 constexpr size_t kRecentEntriesMax = 128;
 constexpr auto kRecentAgeMax = std::chrono::milliseconds(100);
 
@@ -71,6 +72,7 @@ StatusOr<Buffer> PayloadCodec::Decode(const Buffer& payload, size_t plain_bytes_
 }
 
 bool EntryCompressor::Changes(const raft::Message& message) {
+  // A small entry that begins with a zero byte needs kEscape, or it would look compressed.
   const auto changes = [](const raft::Entry& entry) {
     return entry.data.size() >= kCompressedEntryBytesMin || entry.data.view().starts_with('\0');
   };
@@ -78,6 +80,7 @@ bool EntryCompressor::Changes(const raft::Message& message) {
 }
 
 raft::Message EntryCompressor::Compress(raft::Message message) {
+  // The receiver closes the connection if a message expands to more than this.
   size_t bytes_left = kCompressedMessageBytesMax;
   for (raft::Entry& entry : message.entries) {
     const size_t size = entry.data.size();
@@ -115,6 +118,7 @@ Buffer EntryCompressor::PayloadOf(const Buffer& plain) {
   if (known != recent_.rend()) {
     return known->payload;
   }
+  // This is a token bucket. It keeps compression from delaying the heartbeats on this event loop.
   const auto cost = [](size_t bytes) { return static_cast<int64_t>(bytes) * kTimePerByte; };
   const MonoTime now = clock_.Now();
   const MonoTime paid_at = std::max(paid_at_, now) + cost(plain.size());
@@ -160,6 +164,8 @@ Status SnapshotBlockDecoder::Feed(std::string_view in, std::vector<Buffer>* out)
     }
     if (std::exchange(in_length_, !in_length_)) {
       const uint64_t length = bytes_.number();
+      // The longest valid payload is an uncompressed block with kEscape. The check keeps a peer
+      // from making this member collect more.
       if (length == 0 || length > kSnapshotBlockBytesMax + kEscape.size()) {
         return DataLoss(fmt::format("a snapshot block has the invalid length {}", length));
       }

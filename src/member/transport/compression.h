@@ -30,11 +30,13 @@ namespace mainstay::transport {
 inline constexpr std::string_view kCompressionHeader = "x-mainstay-compression";
 inline constexpr std::string_view kZstd = "zstd";
 
+// See invariant I2. Data that compresses better is padded, and so still shrinks to about 3 %.
 inline constexpr size_t kExpansionMax = 32;
 // Smaller entries are sent as they are. Under Kubernetes, they are most of the writes but only a
 // fifth of the bytes.
 inline constexpr size_t kCompressedEntryBytesMin = 4 << 10;
-// Maximum original size of all compressed entries in one Raft message.
+// Maximum original size of all compressed entries in one Raft message. It bounds the time for which
+// one message keeps the receiver's event loop from its heartbeats.
 inline constexpr size_t kCompressedMessageBytesMax = 2 << 20;
 // Maximum original size of one block of a compressed snapshot.
 inline constexpr size_t kSnapshotBlockBytesMax = 256 << 10;

@@ -34,6 +34,8 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
   const std::string_view min_cluster = headers.Get("x-min-cluster-version");
   const std::optional<Version> theirs = ParseVersion(server);
   const std::optional<Version> their_min = ParseVersion(min_cluster);
+  // Each side must be at least as new as the other side requires, or it could not apply its
+  // entries.
   if (!theirs || !their_min || *theirs < *ParseVersion(kMinClusterVersion) ||
       *their_min > *ParseVersion(identity.version)) {
     MS_LOG(kWarn, "failed version compatibility check")
@@ -63,6 +65,8 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
 
 bool ServesStreams(const net::Headers& headers, const Identity& identity) {
   const std::optional<Version> theirs = ParseVersion(headers.Get("x-server-version"));
+  // etcd has had these streams since version 2.1. As in etcd, a peer that is at least as new as
+  // this member is always accepted.
   return theirs && (*theirs >= Version{2, 1} || *theirs >= *ParseVersion(identity.version));
 }
 
@@ -75,6 +79,7 @@ MemberId SenderOf(const net::Headers& headers) {
 }
 
 std::vector<std::string> PeerUrlsOf(const net::Headers& headers) {
+  // Bounds what an unknown sender can make this member store and dial.
   constexpr size_t kUrlsMax = 16;
   std::vector<std::string> out;
   for (const std::string& url : Split(headers.Get("x-peerurls"), ',')) {

@@ -65,6 +65,7 @@ Link::Link(const LinkContext& context, MemberId id, std::vector<std::string> url
 }
 
 Link::~Link() {
+  // Each snapshot must get its one result, even if its transfer ends with the link.
   for (size_t i = 0; i < snapshots_.size(); ++i) {
     context_.host.OnSnapshotSent(id_, false);
   }
@@ -84,6 +85,8 @@ void Link::SetUrls(std::vector<std::string> urls) {
   }
 }
 
+// An envelope never falls back to another channel. A ping would then vouch for a channel that it
+// has not tested.
 void Link::SendEnvelope(raft::Message& envelope) {
   if (context_.host.Refuses(id_)) {
     return;
@@ -222,6 +225,9 @@ void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size
   context_.host.OnData(id_, channel, bytes);
   metrics_->received_bytes.Add(static_cast<double>(bytes));
   for (raft::Message& message : messages) {
+    // A message for another member can arrive if this member has taken over its address. An
+    // envelope must name the peer as its sender, because the Router trusts that field. A Raft
+    // message need not, because Raft forwards some in the name of others.
     if (message.to != context_.identity.self || (IsEnvelope(message) && message.from != id_)) {
       metrics_->received_failures.Add();
       MS_LOG(kWarn, "rejected Raft message to mismatch member")
@@ -233,6 +239,7 @@ void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size
       continue;
     }
     metrics_->received_failures.Add();
+    // A line for each message would add to the overload.
     if (dropped_inbound_++ % 1000 == 0) {
       MS_LOG(kWarn,
              "dropped internal Raft message since receiving buffer is full (overloaded network)")

@@ -39,8 +39,11 @@ inline constexpr size_t kRemotesMax = 64;
 inline constexpr size_t kCallsMax = 1024;
 // Maximum body size of a non-Raft request from a peer. etcd has the same limit for leases.
 inline constexpr size_t kCallBytesMax = 64 << 10;
+// Maximum body size of the response to a call, which is collected in memory.
 inline constexpr size_t kCallResponseBytesMax = 64 << 20;
+// The longest pause before a broken stream is dialed again. etcd dials at this interval too.
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
+// How often the Prober measures each peer. The results serve only metrics and diagnostics.
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
 struct LinkTimes {
@@ -49,10 +52,13 @@ struct LinkTimes {
   static LinkTimes For(std::chrono::nanoseconds election_timeout,
                        std::chrono::nanoseconds read,
                        std::chrono::nanoseconds write) {
+    // With a shorter time, ordinary scheduling delays would look like a silent stream.
     const auto election =
         std::max<std::chrono::nanoseconds>(election_timeout, std::chrono::milliseconds(200));
-    // etcd 3.7.5 closes a stream that is silent for its read timeout. Up to two intervals pass between
-    // a message and the next keepalive frame, so a stream is silent for a third of `read` at most.
+    // etcd 3.7.5 closes a stream that is silent for its read timeout. Up to two intervals pass
+    // between a message and the next keepalive frame, so a stream is silent for a third of `read`
+    // at most. `silence` is seven intervals of an eighth, which is the most that ends before an
+    // election timeout.
     return {.heartbeat = std::min(election / 8, read / 6),
             .silence = election * 7 / 8,
             .read = read,
@@ -62,8 +68,9 @@ struct LinkTimes {
   // An idle outgoing Raft stream sends a keepalive frame at this interval. Incoming streams are
   // checked for silence equally often.
   std::chrono::nanoseconds heartbeat;
-  // A Raft stream from a Mainstay member is replaced after this much silence. It can be shorter than
-  // the election timeout, because Mainstay members send frequent keepalive frames on an idle stream.
+  // A Raft stream from a Mainstay member is replaced after this much silence. It can be shorter
+  // than the election timeout, because Mainstay members send frequent keepalive frames on an idle
+  // stream.
   std::chrono::nanoseconds silence;
   // The read timeout for a Raft stream from an etcd member, or from any other peer that does not
   // announce its keepalive interval. A replaced stream is also read until this timeout.
@@ -90,8 +97,8 @@ struct LinkContext {
   }
 
   net::Loop& loop;
-  // The HTTP client for Raft streams, envelopes and health probes. Its short timeouts detect a dead peer
-  // quickly.
+  // The HTTP client for Raft streams, envelopes and health probes. Its short timeouts detect a dead
+  // peer quickly.
   net::Client& streams;
   // The HTTP client for all other requests, including snapshots. Its long timeouts tolerate slow
   // transfers.

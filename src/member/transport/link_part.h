@@ -44,6 +44,8 @@ struct LinkRef {
 // status and the start of the body, which the part then reads in OnEnd().
 class Requester : public net::ResponseSink {
  public:
+  // Only `body_bytes_max` bytes of a body are kept. That is enough for an error text, and a peer
+  // cannot use up memory with a long response.
   explicit Requester(LinkRef link, size_t body_bytes_max = 1024)
       : link_(link), body_bytes_max_(body_bytes_max) {}
 

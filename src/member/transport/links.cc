@@ -12,6 +12,7 @@ Links::Links(const LinkContext& context) : context_(context), beat_(context.loop
 
 void Links::ScheduleHeartbeat() {
   beat_.Set(context_.times.heartbeat, [this] {
+    // A member without peers need not wake up. SetMembers() starts the timer again.
     if (!links_.empty()) {
       ScheduleHeartbeat();
     }
@@ -27,6 +28,7 @@ void Links::SetMembers(const Members& members) {
     const MemberId id = entry.first;
     const auto& link = entry.second;
     const bool stays = std::ranges::count(members.members, id, &PeerInfo::id) > 0;
+    // A remote that has become a member loses its link too, and gets one with streams below.
     const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
     if (gone && !stays) {
       MS_LOG(kInfo, "removed remote peer")
@@ -66,13 +68,16 @@ Link* Links::FindMember(MemberId id) {
 }
 
 void Links::AddRemote(MemberId id, std::vector<std::string> urls) {
-  if (id == raft::kNoMember || id == context_.identity.self || urls.empty() || IsRemoved(id) ||
-      links_.contains(id)) {
+  const bool is_other_server = id != raft::kNoMember && id != context_.identity.self;
+  // The URLs come from a request's header. They must not replace those of a known peer.
+  const bool is_known = IsRemoved(id) || links_.contains(id);
+  if (!is_other_server || is_known || urls.empty()) {
     return;
   }
   const auto remotes = std::count_if(links_.begin(), links_.end(), [](const auto& entry) {
     return entry.second->kind() == Link::Kind::kRemote;
   });
+  // A sender can claim any ID, and each link takes memory and exports metrics.
   if (static_cast<size_t>(remotes) >= kRemotesMax) {
     return;
   }
@@ -90,6 +95,7 @@ void Links::Send(std::vector<raft::Message> messages) {
       used.insert(link);
     }
   }
+  // Flush once per link, so that the messages of a batch share their writes to the socket.
   for (Link* link : used) {
     link->Flush();
   }

@@ -121,6 +121,7 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
     : identity(std::move(who)),
       streams(loop,
               {.tls = network.client_tls_.get(),
+               // A stream is dialed again quickly, because an election may depend on it.
                .dial_timeout = std::max<std::chrono::nanoseconds>(network.options_.election_timeout,
                                                                   std::chrono::seconds(1)),
                .redial_interval = network.times_.heartbeat,
@@ -129,6 +130,7 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
                .source_ip = network.options_.source_ip}),
       posts(loop,
             {.tls = network.client_tls_.get(),
+             // Other requests are less urgent, and get longer times.
              .dial_timeout = std::chrono::seconds(1) + network.options_.election_timeout,
              .redial_interval = network.times_.silence / 2,
              .handshake_timeout = ServerSettings(network.options_).handshake_timeout,
@@ -248,6 +250,8 @@ void NetworkImpl::Send(std::vector<raft::Message> messages) {
     }
     outbox_.erase(outbox_.begin(), outbox_.begin() + static_cast<std::ptrdiff_t>(surplus));
   }
+  // A small batch is written by the calling thread, which saves waking the event loop. A large one
+  // would keep that thread, usually the raft thread, busy with copying and encryption.
   const bool was_short = outbox_bytes_ <= kShortSendBytesMax;
   for (raft::Message& message : messages) {
     outbox_bytes_ += CostOf(message);

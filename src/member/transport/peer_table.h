@@ -17,7 +17,8 @@ struct ProbeResult {
   // The shortest round-trip time among the recent probes. A single probe can include the time to
   // connect, or to wait for a peer that is starting.
   std::chrono::nanoseconds round_trip{};
-  // How far the peer's wall clock is ahead of this member's. It is negative if that clock is behind.
+  // How far the peer's wall clock is ahead of this member's. It is negative if that clock is
+  // behind.
   std::chrono::nanoseconds clock_ahead{};
   // The largest possible error of `clock_ahead`, which is half of the last probe's round-trip time.
   std::chrono::nanoseconds clock_error{};

@@ -7,8 +7,9 @@
 //
 // The network carries Raft messages, snapshots and calls. A Raft message is one-way and may be
 // lost, delayed or duplicated. The exception is a proposal (kProp), which is never duplicated,
-// because its entries would then be applied twice. A call is an ordinary HTTP request to another
-// member's peer port, such as GET /version. etcd's members send the same requests to each other.
+// because its entries would then be applied twice. Only the member itself may repeat one (see
+// member/replication/proposal_stamps.h). A call is an ordinary HTTP request to another member's
+// peer port, such as GET /version. etcd's members send the same requests to each other.
 //
 // Members form a cluster only if they belong to the same lineage (base/common/lineage.h). Equal
 // cluster IDs are not enough. Each member describes its lineage to its peers in a line of text, the
@@ -129,12 +130,15 @@ class Host {
   // dropped because this member's receive queue is full.
   virtual bool OnMessage(raft::Message message) = 0;
   // Reports how many bytes from a peer have arrived on a channel, even if they complete no message.
+  // A channel that is busy with one large message would otherwise look broken.
   virtual void OnData(MemberId, Channel, size_t) {}
-  // Reports that a part of a snapshot has arrived.
+  // Reports that a part of a snapshot has arrived. The snapshot may fill the link and delay pings.
   virtual void OnSnapshotData() {}
-  // Returns PathStatus::congested. A silent stream then need not be broken.
+  // Returns true if congestion or unusually long round trips may explain why the peer's streams are
+  // silent. Such a stream need not be broken.
   virtual bool Congested(MemberId) const { return false; }
-  // Reports, again and again, that a peer's stream is open without Mainstay's headers.
+  // Reports that a peer's stream is open without Mainstay's headers, so the peer runs etcd. The
+  // call is repeated whenever data arrives on that stream.
   virtual void OnEtcdStream(MemberId) {}
   // Called when a snapshot starts to arrive. `message` has the type kSnap. Returns the object that
   // will receive the snapshot's data, or an error to reject the snapshot.

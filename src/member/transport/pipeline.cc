@@ -49,6 +49,8 @@ class Pipeline::Post : public Requester {
           status_ == kHttpPreconditionFailed ? LogLevel::kError : LevelOfRefusal(status_, body_),
           fmt::format("{} ({})", body_.substr(0, body_.find('\n')), status_));
     }
+    // A mismatch lasts until an operator acts. Without a pause, each Raft message would cause
+    // another rejected request, and a warning in the peer's log.
     if (status_ == kHttpPreconditionFailed) {
       pipeline_.mismatches_.Failed(link_.context.loop.now());
     }

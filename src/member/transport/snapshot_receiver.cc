@@ -52,6 +52,7 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (const Status status = Enqueue(data.Within(in)); !status.ok()) {
     return Fail(kHttpBadRequest, fmt::format("failed to decode snapshot ({})", Message(status)));
   }
+  // The disk is behind. Pausing lets TCP slow the sender down, until Written() resumes the input.
   if (waiting_bytes_ >= kSnapshotBufferBytes) {
     stream_.SetInputPaused(true);
   }
@@ -104,7 +105,7 @@ void SnapshotReceiver::ReadMessage() {
 
 void SnapshotReceiver::WriteNext() {
   if (writing_) {
-    return;
+    return;  // SnapshotSink takes one write at a time. Written() starts the next one.
   }
   if (acceptor_.links_ == nullptr) {
     return Fail(kHttpUnavailable, "stopped");
@@ -136,6 +137,7 @@ void SnapshotReceiver::Written(const Status& status) {
 
 void SnapshotReceiver::OnEnd() {
   complete_ = true;
+  // A compressed body has no announced length, so only its blocks show that it was cut short.
   if (blocks_ && !blocks_->at_boundary()) {
     Fail(kHttpBadRequest, "failed to decode snapshot (unexpected EOF)");
   } else if (state_ == State::kSnapshotData) {

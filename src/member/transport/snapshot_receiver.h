@@ -19,7 +19,10 @@
 
 namespace mainstay::transport {
 
+// The Raft message is collected in memory. Unlike the data that follows it, it is normally small.
 inline constexpr uint64_t kSnapshotMessageMax = 64 << 20;
+// The network can be faster than the disk. Without this limit, the snapshot would pile up in
+// memory.
 inline constexpr size_t kSnapshotBufferBytes = 1 << 20;
 
 class SnapshotReceiver : public net::StreamSink {

@@ -79,6 +79,8 @@ void SnapshotSender::Begin(SnapshotFormat format) {
   BufferChain frame;
   AppendFrame(message_, &frame);
   request.body_bytes = frame.size() + source_->size;
+  // The compressed size is unknown in advance, so the body is chunked. OnRead() ends it after the
+  // last read, which an empty snapshot would not have.
   if (entry_stream && peer_decompresses_ && source_->size > 0) {
     source_->codec.emplace();
     request.headers.emplace_back(kCompressionHeader, kZstd);
@@ -97,7 +99,7 @@ void SnapshotSender::Write(const BufferChain& bytes) {
 
 void SnapshotSender::OnDrained() {
   if (source_->snapshot == nullptr) {
-    return;
+    return;  // Only the request of QueryFormat() has been sent.
   }
   if (offset_ < source_->size && !reading_) {
     ReadNext();

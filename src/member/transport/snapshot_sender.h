@@ -24,10 +24,14 @@ namespace mainstay::transport {
 
 inline constexpr char kSnapshotPath[] = "/raft/snapshot";
 inline constexpr char kEntryStreamPath[] = "/mainstay/snapshot";
+// The peer answers the query without any work, so this only has to cover a new connection.
 inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::seconds(10);
 // If the work pool's queue is full, a read is submitted again after this pause.
 inline constexpr std::chrono::nanoseconds kFullPoolPause = std::chrono::milliseconds(20);
+// Each chunk becomes one block of a compressed snapshot.
 inline constexpr size_t kSnapshotChunk = kSnapshotBlockBytesMax;
+// The peer may import a large store before it responds. Giving up sooner would start the whole
+// transfer again.
 inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono::hours(1);
 
 class SnapshotSender : public Requester {

@@ -18,6 +18,8 @@
 namespace mainstay::transport {
 namespace {
 
+// The most memory that a frame gets before its data has arrived. Smaller frames are never copied to
+// a larger buffer.
 constexpr uint64_t kFirstBlock = 1 << 20;
 
 // The frame types of a msgappv2 stream. The type is the first byte of each frame.
@@ -49,8 +51,11 @@ void StreamEncoder::EncodeFrame(const raft::Message& message, BufferChain* out) 
   }
   MS_CHECK(message.type == raft::MessageType::kApp || IsEnvelope(message));
   std::string text;
-  if (IsEnvelope(message) || message.index != index_ || message.log_term != term_ ||
-      message.term != term_) {
+  // A kAppEntries frame omits the position and the terms, and the decoder takes them from the
+  // previous frame. Any other message needs a full frame.
+  const bool continues_previous =
+      message.index == index_ && message.log_term == term_ && message.term == term_;
+  if (IsEnvelope(message) || !continues_previous) {
     text.push_back(kApp);
     out->Append(Buffer::Copy(text));
     AppendFrame(message, out);
@@ -129,6 +134,7 @@ Status StreamDecoder::DecodeStep(std::vector<raft::Message>* out) {
     case State::kEntrySize: {
       const uint64_t size = bytes_.number();
       frame_bytes_ += size;
+      // `size` is checked alone too, because a huge value can make the sum wrap around.
       if (size > kFrameBytesMax || frame_bytes_ > kFrameBytesMax) {
         return TooLong(std::max(size, frame_bytes_));
       }
@@ -138,6 +144,7 @@ Status StreamDecoder::DecodeStep(std::vector<raft::Message>* out) {
     case State::kEntry: {
       MS_ASSIGN_OR_RETURN(raft::Entry entry, raft::DecodeEntry(bytes_.Finish()));
       index_ = index_.Next();
+      // Count the entry's memory too, or a frame of countless empty entries would pass the limit.
       frame_bytes_ += sizeof entry;
       app_.entries.push_back(std::move(entry));
       --entries_left_;

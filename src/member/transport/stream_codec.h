@@ -90,9 +90,9 @@ class StreamEncoder {
 
 class StreamDecoder {
  public:
-  // Decodes a stream on which the member `remote` sends to the member `local`. The decoder needs both
-  // IDs because most msgappv2 frames omit the sender and the recipient. `compressor` is null for a
-  // stream without compression. Otherwise it must outlive the decoder.
+  // Decodes a stream on which the member `remote` sends to the member `local`. The decoder needs
+  // both IDs because most msgappv2 frames omit the sender and the recipient. `compressor` is null
+  // for a stream without compression. Otherwise it must outlive the decoder.
   StreamDecoder(StreamType type,
                 MemberId local,
                 MemberId remote,

@@ -17,9 +17,10 @@ namespace {
 // The minimum delay before reconnecting after the peer has rejected the stream with an HTTP error.
 // After a network error, the reader reconnects sooner.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
+// Only the start of an error response is kept, so that a peer cannot use up memory with it.
 constexpr size_t kRefusalBytesMax = 1024;
-// During congestion or starvation, a stream may be silent this many times longer. With the default
-// flags, that equals etcd's limit.
+// During congestion, or while a member is starved of processor time, a stream may be silent this
+// many times longer. With the default flags, that is about etcd's limit of 5 s.
 constexpr int kPatienceFactor = 6;
 
 std::string_view StreamPath(StreamType type) {
@@ -47,7 +48,7 @@ struct StreamReader::Request : net::ResponseSink {
   const net::Url url;
   std::chrono::nanoseconds silence_max;
   std::chrono::nanoseconds silence{};
-  bool sent = false;
+  bool sent = false;       // True once the peer may have received the request.
   bool from_etcd = false;  // True if the stream is open, and its sender is not Mainstay.
   int status = 0;          // HTTP status of the response, or 0 before it arrives.
   std::string refusal;     // The body of an error response.
@@ -96,9 +97,12 @@ void StreamReader::ResetBackoff() {
 void StreamReader::CheckSilence() {
   const LinkTimes& times = link_.context.times;
   const MonoTime now = link_.context.loop.now();
+  // This timer has run late by more than jitter explains, so this process is starved.
   if (now - std::exchange(checked_at_, now) > 3 * times.heartbeat) {
     starved_until_ = std::max(starved_until_, now + times.read);
   }
+  // A replaced stream is read until etcd would close it, so that messages that were only delayed
+  // still arrive.
   if (replaced_ != nullptr && replaced_->TimesOutAfter(times.heartbeat) &&
       replaced_->silence > times.read) {
     replaced_ = nullptr;
@@ -108,8 +112,8 @@ void StreamReader::CheckSilence() {
   }
   // A new stream costs a TLS handshake, and Raft sends again what was queued on the old one. That
   // would make starvation or congestion worse, so this member then waits longer.
-  if ((now < starved_until_ || link_.context.host.Congested(link_.remote)) &&
-      current_->silence < kPatienceFactor * current_->silence_max) {
+  const bool overloaded = now < starved_until_ || link_.context.host.Congested(link_.remote);
+  if (overloaded && current_->silence < kPatienceFactor * current_->silence_max) {
     return;
   }
   link_.urls.Failed(current_->url);
@@ -173,11 +177,13 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
     link_.context.host.OnEtcdStream(link_.remote);
   }
   if (&request == replaced_.get() && !up()) {
-    // The link works, but the peer was too slow even to open the new stream. If all members are that
-    // slow and keep replacing their streams, the handshakes take what processor time is left.
+    // The link works, but the peer was too slow even to open the new stream. If all members are
+    // that slow and keep replacing their streams, the handshakes take what processor time is left.
     starved_until_ = link_.context.loop.now() + kPatienceFactor * link_.context.times.read;
   }
-  // Return to a stream that has recovered, unless the peer may already be writing to its successor.
+  // Return to a stream that has recovered, unless the request for its successor has been sent. The
+  // peer closes the old stream when that request arrives, so this member would be left with
+  // neither.
   if (&request == replaced_.get() && (current_ == nullptr || !current_->sent)) {
     redial_.Cancel();
     current_ = std::move(replaced_);
@@ -246,6 +252,8 @@ void StreamReader::Lost(Request& request, const std::string& reason) {
     return;
   }
   current_ = nullptr;
+  // Only a stream that has lasted is reopened at once. One that breaks right after it opens would
+  // otherwise be dialed in a busy loop.
   if (link_.context.loop.now() - up_since_ > kRedialMax) {
     redials_.Reset();
   }

@@ -32,8 +32,8 @@ class StreamReader {
   void ResetBackoff();
   // Returns true while the stream is open and has not timed out.
   bool up() const;
-  // Must be called at the interval LinkTimes::heartbeat. Silence is measured by counting these calls,
-  // so that a pause of this process does not count against the peer.
+  // Must be called at the interval LinkTimes::heartbeat. Silence is measured by counting these
+  // calls, so that a pause of this process does not count against the peer.
   void CheckSilence();
   // Returns the receiver of the running request's response, or null. Tests feed it directly.
   net::ResponseSink* sink();

@@ -14,7 +14,9 @@ namespace {
 // bytes. Further messages for a slow peer then stay in the StreamWriter's queue, whose size is
 // limited.
 constexpr size_t kWindowBytes = 1 << 20;
-// Keepalive frames begin only when even the ping of a resting member (path_selector.h) is overdue.
+// On a stream with pings, keepalive frames begin only when even the ping of a resting member
+// (path_selector.h) is overdue. Earlier frames would cost the processor time that resting saves.
+// The reader allows seven intervals of silence, so the first frame is still in time.
 constexpr int kIdleIntervalsWithPings = 4;
 
 }  // namespace
@@ -74,7 +76,8 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   }
   takes_envelopes_ = !stream.head().headers.Get(kExtensionHeader).empty();
   if (!takes_envelopes_) {
-    // The previous reader may have been another program.
+    // The peer may have been rolled back since the envelopes were queued. etcd would take them for
+    // Raft messages.
     std::erase_if(queue_, [this](const raft::Message& message) {
       queue_bytes_ -= IsEnvelope(message) ? CostOf(message) : 0;
       return IsEnvelope(message);
@@ -116,6 +119,8 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
 
 bool StreamWriter::Offer(raft::Message& message) {
   const size_t cost = CostOf(message);
+  // An empty queue takes a message of any size. A message above the limit could otherwise never be
+  // sent.
   if (queue_.size() >= kStreamQueueMax ||
       (!queue_.empty() && queue_bytes_ + cost > link_.context.queue_bytes_max)) {
     return false;
@@ -143,6 +148,8 @@ void StreamWriter::Flush() {
 }
 
 void StreamWriter::SendHeartbeat() {
+  // The first interval after a message is incomplete, so it never ends with a keepalive frame. Nor
+  // does a stream with unsent data need one, because the frame would only wait behind that data.
   if (idle_intervals_ < (takes_envelopes_ ? kIdleIntervalsWithPings : 1)) {
     ++idle_intervals_;
   } else if (up() && stream_->unsent_bytes() == 0) {
