@@ -1,3 +1,5 @@
+// boot.h has the idea and the invariants. Read this file from Boot(), at its end.
+
 #include "member/datadir/boot.h"
 
 #include <algorithm>
@@ -5,6 +7,7 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/log.h"
@@ -38,6 +41,7 @@ std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const 
 // snapshot becomes the current store, and then the WAL's old entries are discarded. If only the
 // first step happened, this function performs the second. See docs/internals/on-disk-format.md.
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
+  // If the WAL already fits the store, it needs no restart, and its later entries must be kept.
   if (!PredatesInstall(out.dir, out.applied, log.compacted.index, log.hard_state.commit) ||
       CheckLogFitsStore(log.compacted, log.entries, Index(0), out.applied).ok()) {
     return absl::OkStatus();
@@ -45,6 +49,8 @@ Status FinishInstall(const BootResult& out, RecoveredLog& log) {
   MS_LOG(kInfo, "finishing the installation of a snapshot")
       .Unsigned("snapshot-index", out.applied.index.value())
       .Unsigned("snapshot-term", out.applied.term.value());
+  // Raft requires the current term to be at least that of the last entry. The recorded vote belongs
+  // to the older term, so it is cleared.
   if (log.hard_state.term < out.applied.term) {
     log.hard_state = {out.applied.term, raft::kNoMember, Index(0)};
   }
@@ -67,8 +73,9 @@ struct BootContext {
   bool acts_on_damage;
 };
 
-// Copies `status` to `out.store_fault` if the error means that the store is damaged
-// or unreadable. Other errors, such as a full disk, are not copied. Returns `status` unchanged.
+// Copies `status` to `out.store_fault` if the error means that the store is damaged or unreadable.
+// Other errors, such as a full disk, are not copied, because a new store would not cure them.
+// Returns `status` unchanged.
 Status RecordStoreFault(Status status, BootResult& out) {
   if (absl::IsDataLoss(status) || absl::IsInternal(status)) {
     out.store_fault = status;
@@ -83,7 +90,8 @@ Status OpenBackend(const BootContext& boot, BootResult& out) {
   return absl::OkStatus();
 }
 
-// Returns the index of the last compaction request among `entries`, or 0.
+// Returns the index of the last compaction request among `entries`, or 0. Until that request is
+// applied, a corrupt value does not make the store faulty, because the compaction may delete it.
 Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
   for (auto entry = entries.rbegin(); entry != entries.rend(); ++entry) {
     for (WireReader r(entry->data.view()); !entry->is_conf_change() && r.Next();) {
@@ -101,6 +109,7 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
 // can log different requests at the same index and term.
 Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
+  // The checksum may be absent, and the empty log that stands in for a damaged WAL cannot be read.
   if (!last || !out.log_fault.ok()) {
     return absl::OkStatus();
   }
@@ -146,12 +155,18 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   return LoadNonKeyState(boot, log.identity.cluster, out);
 }
 
+// Returns a random ID. It is never 0, which stands for a member without a directory ID, such as
+// etcd.
 raft::DirectoryId NewDirectoryId(const BootContext& boot) {
   return boot.env.random.Next64() | 1;
 }
 
+// Creates the WAL of a new member. The WAL comes last, because its existence makes the directory
+// count as a member's. After a crash before that, the next startup repeats all steps.
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
+  MS_CHECK(dir.is_new);
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
+  // If the cluster has seen this member serve, the member has forgotten what it acknowledged (I1).
   if (boot.options.join && boot.options.join->served_before) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(boot.env.files, dir.member, "the directory was emptied"));
     dir.log_incomplete = true;
@@ -164,6 +179,8 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
     MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, dir.member, {}));
   }
   MS_RETURN_IF_ERROR(WriteDirectoryId(boot.env.files, dir.member, NewDirectoryId(boot)));
+  // The same flags always yield the same member ID and cluster ID. The random instance tells this
+  // directory's files from those of an earlier directory of the same member.
   who.ids.instance = boot.env.random.Next64();
   return boot.open_log(dir.wal, who.ids, {});
 }
@@ -202,14 +219,16 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
-  if ((!plan.has_other_voters || options.force_new_cluster) && IsLiveCopy(boot.env.files, plan)) {
+  // Without a leader that can resend the lost entries, only the operator may give them up.
+  const bool no_peer_can_repair = !plan.has_other_voters || options.force_new_cluster;
+  if (no_peer_can_repair && IsLiveCopy(boot.env.files, plan)) {
     // The operator has gone back to a copy, and no other member can supply the later entries.
     WarnOfLiveCopy(plan);
     MS_RETURN_IF_ERROR(RebuildLog(boot.env.files, options, plan));
     out.dir.log_incomplete = out.dir.log_incomplete || plan.has_other_voters;
     return RecoverLog(boot, out);
   }
-  if (!plan.has_other_voters || options.force_new_cluster) {
+  if (no_peer_can_repair) {
     const char* const from_peers =
         plan.has_other_voters ? "start the other voters and remove --force-new-cluster, " : "";
     return Annotate(absl::StatusCode::kDataLoss, damage, "",
@@ -219,6 +238,9 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
                                 out.dir.wal, from_peers, options.data_dir,
                                 options.wal_dir.empty() ? "" : " --wal-dir " + options.wal_dir));
   }
+  // The leader resends everything after the store, so only the term and the vote are kept. The new
+  // directory ID reaches the disk together with the new WAL, so that this startup changes neither
+  // (I3).
   out.log_fault = damage;
   out.directory = NewDirectoryId(boot);
   plan.damage = Message(damage);
@@ -252,6 +274,7 @@ void ShrinkLogIfDiskIsFull(const BootContext& boot, BootResult& out) {
   if (const Status shrunk = ShrinkWal(files, boot.options, out.dir.wal, flushed); !shrunk.ok()) {
     MS_LOG(kWarn, "failed to free space in the WAL").Error(Message(shrunk));
   }
+  // If nothing is known to be flushed, the whole WAL is still needed.
   out.release_log_at_start = flushed != Index(0);
 }
 
@@ -266,8 +289,11 @@ StatusOr<RecoveredLog> OpenStoreAndLog(const BootContext& boot, BootResult& out)
   ShrinkLogIfDiskIsFull(boot, out);
   MS_RETURN_IF_ERROR(RecordStoreFault(OpenBackend(boot, out), out));
   StatusOr<RecoveredLog> log = RecoverLog(boot, out);
-  if (absl::IsDataLoss(log.status()) && out.store_fault.ok() && boot.acts_on_damage &&
-      CauseOf(log.status()) != Cause::kShortage) {
+  // RecoverLog() also reports DataLoss for a store that is too old, and the WAL is then intact. A
+  // shortage of memory or file descriptors says nothing about the files.
+  const bool log_is_damaged = absl::IsDataLoss(log.status()) && out.store_fault.ok() &&
+                              CauseOf(log.status()) != Cause::kShortage;
+  if (log_is_damaged && boot.acts_on_damage) {
     return ReplaceLog(boot, log.status(), out);
   }
   return log;
@@ -279,6 +305,8 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   // The commit index in the WAL can be lower, because the WAL is not synced when only that index
   // changes.
   out.initial.hard_state.commit = std::max(log.hard_state.commit, out.applied.index);
+  // The WAL may not know the term of the entry before its start. The store does, if that is its
+  // last applied entry.
   out.initial.compacted = log.compacted.index == out.applied.index ? out.applied : log.compacted;
   out.initial.entries = std::move(log.entries);
   out.initial.applied = out.applied.index;
@@ -300,9 +328,10 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
   const auto stored = ReadLineage(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.lineage = **stored;
-    // The flag is stale if the store was flushed before the file was rewritten. The members that
-    // have served then vouch for the others. An election alone must not clear the flag, because
-    // nothing else would detect a peer that was not restored.
+    // `unused` says that this restored member has not served yet. It is stale if a crash came after
+    // the store was flushed but before the file was rewritten. The members that have served then
+    // vouch for the others, so `first_peers` is empty. An election alone must not clear the flag,
+    // because nothing else would detect a peer that was not restored.
     if (out.lineage.unused && served) {
       out.lineage.unused = false;
       out.lineage.first_peers.emplace();
@@ -323,7 +352,9 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
     MS_LOG(kWarn, "failed to read the lineage file; the lineage ID will come from a peer")
         .Error(Message(stored.status()));
   }
-  if (elected || served || view->members.empty() || out.store->revision() == 1) {
+  const bool has_run = elected || served;
+  const bool has_data = !view->members.empty() && out.store->revision() != 1;
+  if (has_run || !has_data) {
     return absl::OkStatus();
   }
   // The store has data, but no leader was ever elected and no member has published client URLs. So
@@ -339,6 +370,7 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
 // writing the Raft entries that remove the other members. Otherwise a crash between the two steps
 // would leave the new cluster with the old ID.
 Status ForceNewLineage(const BootContext& boot, BootResult& out) {
+  // The lowest bit is set because an ID of 0 means that the ID is unknown.
   out.lineage = {{.id = boot.env.random.Next64() | 1,
                   .parent = out.lineage.lineage.id,
                   .start = LineageStart::kForced,
@@ -349,7 +381,8 @@ Status ForceNewLineage(const BootContext& boot, BootResult& out) {
   return WriteLineage(boot.env.files, out.dir.member, out.lineage);
 }
 
-// The store can lack the newest members, so the check also gets those that the WAL names.
+// Asks whether --force-new-cluster may go ahead, which it may not while the other members have a
+// quorum. The store can lack the newest members, so the check also gets those that the WAL names.
 Status CheckForce(const BootContext& boot, const RecoveredLog& log, const BootResult& out) {
   membership::View cluster = *out.cluster->view();
   for (const membership::Member& member : MembersNamedIn(log.entries)) {
@@ -361,8 +394,13 @@ Status CheckForce(const BootContext& boot, const RecoveredLog& log, const BootRe
 Status BootFromStore(const BootContext& boot, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(RecoveredLog log, OpenStoreAndLog(boot, out));
-  if (log.hard_state.term == Term(0) && log.compacted.index == Index(0) &&
-      !out.dir.log_incomplete && out.log_fault.ok()) {
+  // The WAL decides about a bootstrap, and `is_new` does not, so that a first startup that crashed
+  // before its first entries is completed. A member that has lost its WAL can have a blank log and
+  // the flags of an initial member too. Its cluster exists already, so it waits for the leader
+  // (I1).
+  const bool log_is_blank = log.hard_state.term == Term(0) && log.compacted.index == Index(0);
+  const bool has_lost_entries = out.dir.log_incomplete || !out.log_fault.ok();
+  if (log_is_blank && !has_lost_entries) {
     if (const auto initial_members = InitialMembersOf(log, options); !initial_members.empty()) {
       MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, {BootstrappedLineage()}));
       MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(initial_members)));
@@ -376,6 +414,8 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
         .Str("marked-because", Message(out.dir.fault));
     MS_RETURN_IF_ERROR(UnmarkStoreFaulty(boot.env.files, out.dir.member));
   }
+  // ConfirmDataDir() deletes old stores. That is safe only if the WAL has shown that the current
+  // store is the right one.
   if (out.log_fault.ok()) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
     RecordFingerprint(boot.env.files, out.dir.member);
@@ -383,11 +423,14 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   // The entries of a bootstrap or a restore have term 1, and every leader appends one of its own.
   const Term last_term = log.entries.empty() ? out.applied.term : log.entries.back().term;
   MS_RETURN_IF_ERROR(LoadLineage(boot, /*elected=*/last_term > Term(1), out));
+  // A restored member normally stops if its former cluster still has a quorum. The operator's
+  // override goes into the lineage, so that it survives a restart and the former peers see it too.
   if (options.force_despite_quorum && out.lineage.unused) {
     out.lineage.lineage.despite_quorum = true;
     MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, out.lineage));
   }
-  // A member that was just restored alone has nobody to remove, and must be judged as a restore.
+  // A member that was just restored alone has nobody to remove. Forcing it would clear `unused`,
+  // and the member would then skip the checks that keep a restore from splitting a running cluster.
   const bool restored_alone = out.lineage.unused && out.cluster->view()->members.size() == 1;
   if (options.force_new_cluster && !out.dir.is_new && !restored_alone) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
@@ -440,20 +483,26 @@ raft::DirectoryId RecordedDirectoryId(const BootResult& out) {
   return places.members[out.self].directory;
 }
 
-// Sets `out.directory`, unless ReplaceLog() has done so. A directory that has lost data gets a new
-// ID, so that nobody holds it to the promises that it has forgotten.
+// Sets `out.directory`, unless ReplaceLog() has done so. A directory that has lost entries gets a
+// new ID (I2). The other members then stop counting on the votes and acknowledgments that it has
+// forgotten.
 Status LoadDirectoryId(const BootContext& boot, BootResult& out) {
   if (out.directory != 0) {
     return absl::OkStatus();
   }
   if (!out.dir.log_incomplete) {
     const auto stored = ReadDirectoryId(boot.env.files, out.dir.member);
-    // If the store is unreadable too, the cause may be a mistake that affects all members.
-    if (stored.ok() ? *stored != 0 : !out.store_fault.ok()) {
-      MS_ASSIGN_OR_RETURN(out.directory, stored);
+    if (stored.ok() && *stored != 0) {
+      out.directory = *stored;
       return absl::OkStatus();
     }
-    // The loss of one small file must not cost the place.
+    // If the store is unreadable too, the cause may be a mistake that affects all members, such as
+    // a wrong file owner. Fail, because new IDs on all members would leave no quorum that counts.
+    if (!stored.ok() && !out.store_fault.ok()) {
+      return stored.status();
+    }
+    // Only directory.id is lost, and no vote or entry. The member keeps its place by taking the ID
+    // that the Raft configuration records for it.
     out.directory = RecordedDirectoryId(out);
   }
   out.directory = out.directory != 0 ? out.directory : NewDirectoryId(boot);
@@ -462,7 +511,10 @@ Status LoadDirectoryId(const BootContext& boot, BootResult& out) {
 
 // Sets `out.log_fault` if a marker file says that the WAL has lost entries. That field keeps the
 // member from voting.
-Status DecideStanding(const BootContext& boot, BootResult& out) {
+//
+// --force-new-cluster removes the marker instead. The member is about to be the only voter, so it
+// would wait forever for a leader to catch up with.
+Status ApplyIncompleteMarker(const BootContext& boot, BootResult& out) {
   if (out.dir.log_incomplete && boot.options.force_new_cluster) {
     MS_LOG(kWarn, "forcing a cluster from an incomplete log; acknowledged writes may be lost");
     MS_RETURN_IF_ERROR(MarkLogComplete(boot.env.files, out.dir.member));
@@ -483,8 +535,10 @@ Status FindExpectedPeers(const BootContext& boot, BootResult& out) {
   for (const auto& [id, member] : known->members) {
     out.expected_peers.push_back({id, member.peer_urls});
   }
-  // The replay adds a removed member again for a moment, and its address may have a new owner.
+  // The WAL may hold both the addition and the removal of a member. The replay would then dial that
+  // member for a moment, although its address may have a new owner.
   out.forced_out.insert(out.forced_out.end(), known->removed.begin(), known->removed.end());
+  // A new cluster has applied nothing yet, so only its first entries name the members.
   if (known->members.empty()) {
     for (const membership::Member& member : InitialMembersIn(out.initial.entries)) {
       out.expected_peers.push_back({member.id, member.peer_urls});
@@ -507,7 +561,9 @@ StatusOr<RecoveredLog> OpenLogWithoutStore(const std::string& dir, const LogOpen
 }
 
 // Advances `log.compacted` to the oldest entry by which a peer's store can be recognized. Term 0 is
-// unknown, and the entries of term 1 are the same after a restore and in a new, empty cluster.
+// unknown, and the entries of term 1 are the same after a restore and in a new, empty cluster. A
+// store that matched only such an entry could therefore hold other data. Uncommitted entries are
+// not skipped, because a leader may replace them.
 void SkipToElectedTerm(RecoveredLog& log) {
   auto next = log.entries.begin();
   while (next != log.entries.end() && next->index <= log.hard_state.commit &&
@@ -517,6 +573,7 @@ void SkipToElectedTerm(RecoveredLog& log) {
   log.entries.erase(log.entries.begin(), next);
 }
 
+// Makes a new, empty store current, into which the next startup replays the whole WAL.
 Status ResetStore(const Environment& env, const std::string& member_dir) {
   MS_ASSIGN_OR_RETURN(const std::string dir, NewStoreDir(env.files, member_dir, Index(0)));
   MS_RETURN_IF_ERROR(env.open_backend(dir).status());
@@ -559,7 +616,8 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   if (IsTransientDiskError(members)) {
     return members;
   }
-  if (options.force_new_cluster || !members.ok() || out.cluster->view()->members.size() < 2) {
+  const bool knows_a_peer = members.ok() && out.cluster->view()->members.size() >= 2;
+  if (options.force_new_cluster || !knows_a_peer) {
     if (CauseOf(out.store_fault) == Cause::kAccessDenied) {
       return out.store_fault;  // The data is intact, so a restore would only lose writes.
     }
@@ -570,6 +628,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
             StoreRepairAdvice(env.files, out.dir)));
   }
   StatusOr<RecoveredLog> opened = OpenLogWithoutStore(out.dir.wal, open_log);
+  // With a store, CheckLogFitsStore() would detect that the WAL has lost its end.
   if (opened.ok() && opened->compacted.index + opened->entries.size() < opened->hard_state.commit) {
     opened = DataLoss(fmt::format("index {} is committed but the WAL does not reach it",
                                   opened->hard_state.commit.value()));
@@ -584,7 +643,8 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   if (out.cluster->view()->removed.contains(out.self)) {
     return RemovedFromCluster();
   }
-  // A snapshot record may stand for restored data, which was never in the WAL.
+  // A replay can rebuild the store only if the WAL reaches back to index 1 and has no snapshot
+  // record. Such a record may stand for restored data, which was never in the WAL.
   if (log.compacted.index == Index(0) && log.stored == Index(0)) {
     out.reset_store = std::bind_front(ResetStore, boot.env, out.dir.member);
   }
@@ -608,6 +668,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
 StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   BootResult out;
   MS_ASSIGN_OR_RETURN(out.dir, OpenDataDir(boot.env.files, boot.options));
+  // A store that is marked as damaged gets another chance, in which all its files are verified.
   out.store_fault = out.dir.fault_may_have_passed ? Status() : out.dir.fault;
   if (out.store_fault.ok()) {
     const Status status = BootFromStore(boot, out);
@@ -621,6 +682,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
       MS_RETURN_IF_ERROR(status);
     }
   }
+  // A shortage of memory or file descriptors is no damage, so it must not start a repair.
   if (CauseOf(out.store_fault) == Cause::kShortage) {
     return Annotate(absl::StatusCode::kInternal, out.store_fault);
   }
@@ -628,6 +690,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
     if (!boot.acts_on_damage) {
       return Annotate(absl::StatusCode::kDataLoss, out.store_fault);
     }
+    // Drop whatever BootFromStore() has loaded from the faulty store.
     BootResult again;
     again.dir = std::move(out.dir);
     again.store_fault = out.store_fault;
@@ -637,7 +700,8 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   }
   MS_RETURN_IF_ERROR(CheckNotCloned(boot, out));
   MS_RETURN_IF_ERROR(LoadDirectoryId(boot, out));
-  MS_RETURN_IF_ERROR(DecideStanding(boot, out));
+  MS_CHECK(out.directory != 0);  // I2
+  MS_RETURN_IF_ERROR(ApplyIncompleteMarker(boot, out));
   MS_RETURN_IF_ERROR(FindExpectedPeers(boot, out));
   MS_LOG(kInfo, out.dir.is_new ? "starting local member" : "restarting local member")
       .Hex("cluster-id", out.cluster->view()->cluster_id.value())

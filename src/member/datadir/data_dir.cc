@@ -1,3 +1,5 @@
+// data_dir.h has the layout and the invariants.
+
 #include "member/datadir/data_dir.h"
 
 #include <algorithm>
@@ -25,6 +27,8 @@ namespace {
 // The file that says which store is in use. Its single line holds the store's directory name, and
 // the Raft index and term of the snapshot from which that store was built.
 constexpr char kCurrentFile[] = "/store.current";
+// The limit for store.current and store.faulty, which hold one line each. This limit and
+// kMembersBytesMax only keep a damaged file from filling the memory.
 constexpr uint64_t kCurrentBytesMax = 4096;
 // The file that marks a store as damaged or diverged. It holds the store's directory name, a space,
 // and a description of the fault.
@@ -132,6 +136,7 @@ StatusOr<bool> IsCurrentStore(FileSystem& files, const std::string& store_dir) {
   dir.member = store_dir.substr(0, store_dir.size() - NameOfStore(store_dir).size() - 1);
   dir.store = dir.member + "/store";
   const Status read = ReadCurrentStore(files, &dir);
+  // ResourceExhausted means that the file is far too large, which is damage too.
   if (absl::IsDataLoss(read) || absl::IsResourceExhausted(read)) {
     return false;
   }
@@ -148,7 +153,8 @@ Status CheckStoreIsRetired(FileSystem& files, const std::string& store_dir) {
 }
 
 // In store.faulty, the description of a fault begins with this word if and only if the store has
-// diverged. A detail can begin with a path, so the encoder must enforce both directions.
+// diverged. A detail can begin with a path, so the encoder must enforce both directions. Otherwise
+// a diverged store could be used again (I3), or a store with intact files could be given up.
 constexpr std::string_view kDivergedWord = "another ";
 
 std::string EncodeStoreFault(const StoreFault& fault) {
@@ -182,6 +188,8 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   if (absl::IsNotFound(content.status())) {
     return {};
   }
+  // A failed read is no proof that the marker is damaged. The caller must not use or delete a store
+  // that the marker may name.
   if (IsTransientDiskError(content.status())) {
     return {.name = "", .disk_error = content.status()};
   }
@@ -203,9 +211,11 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
   for (const std::string& name : names) {
     const std::string path = dir.member + "/" + name;
-    if (IsStoreName(name) && path != dir.store && name != kept.name &&
+    const bool is_unused_store = IsStoreName(name) && path != dir.store && name != kept.name;
+    if (is_unused_store &&
         (confirmed || !CheckExists(files, path + kMemberIdFile).value_or(true))) {
       MS_RETURN_IF_ERROR(CheckStoreIsRetired(files, path));
+      // If the current store is missing, this one may hold the only copy of the data.
       if (!HasFile(names, dir.store)) {
         return FailedPrecondition(path + " was not deleted, because " + dir.store + " is missing");
       }
@@ -239,8 +249,9 @@ Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
   return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
 }
 
-// Locks the WAL directory. If locking is not supported, as for directories on NFS, this only logs a
-// warning.
+// Locks the WAL directory, so that two members with the same --wal-dir cannot write to one WAL. If
+// locking is not supported, as for directories on NFS, this only logs a warning. A missing
+// directory is left for the recovery of the WAL to report.
 Status LockLog(FileSystem& files, DataDir* dir) {
   if (!CheckExists(files, dir->wal).value_or(true)) {
     return absl::OkStatus();
@@ -264,6 +275,7 @@ Status TestWritable(FileSystem& files, const std::string& dir) {
   return files.Remove(probe);
 }
 
+// Logs etcd's warning about stray files. "fixtures" holds the certificates of --auto-tls.
 void WarnOfUnknownFiles(FileSystem& files, const std::string& data_dir) {
   for (const std::string& name : files.List(data_dir).value_or(Names())) {
     if (name != "member" && name != "lost+found" && name != "fixtures") {
@@ -301,6 +313,7 @@ Status CheckFormat(FileSystem& files, const std::string& dir) {
 // Determines the current store, the member's identity, and whether the store may be opened.
 Status FindStore(FileSystem& files, DataDir* dir) {
   MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
+  // Without store.current, the right store is unknown. Falling back to store/ could serve old data.
   if (const Status named = ReadCurrentStore(files, dir); !named.ok()) {
     dir->fault = Annotate(absl::StatusCode::kDataLoss, named);
     return absl::OkStatus();
@@ -308,6 +321,8 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir->member));
   dir->has_store = HasFile(names, dir->store);
   if (!dir->has_store) {
+    // The first startup creates the WAL, the store and member.id in this order. A blank WAL without
+    // the other two therefore means that it was interrupted, and nothing is lost.
     if (dir->is_new || (!dir->identity && LogIsBlank(files, dir->wal))) {
       return absl::OkStatus();
     }
@@ -378,11 +393,13 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
   dir.has_log = std::any_of(log.begin(), log.end(),
                             [](const std::string& name) { return name.ends_with(".wal"); });
   dir.log_incomplete = HasFile(names, kIncompleteFile);
+  // Any one of these files shows that a member has lived here, even if its WAL is gone (I1).
   bool is_ours = any_store;
   for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
     is_ours = is_ours || HasFile(names, trace);
   }
-  // Installers create etcd's directories in advance, and operators empty them to reset a member.
+  // Installers create etcd's directories in advance, and operators empty them to reset a member. An
+  // empty member/snap without a WAL is therefore no data of etcd.
   const bool has_snap_dir = HasFile(names, kSnapDir) && !is_ours;
   dir.made_by_etcd =
       has_snap_dir && (dir.has_log || !IsEmptyDirectory(files, dir.member + kSnapDir));
@@ -432,6 +449,8 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   }
   MS_RETURN_IF_ERROR(LockLog(files, &dir));
   MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
+  // Startup writes files. On a full disk it takes that space from the ballast, because the member
+  // could otherwise never start in order to free any.
   for (const std::string& path : {dir.member, dir.wal}) {
     if (FreeBytesOf(files, path) < options.disk_unit()) {
       MS_RETURN_IF_ERROR(ShrinkBallast(files, options, path, /*at_startup=*/true));
@@ -440,6 +459,8 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
   MS_RETURN_IF_ERROR(TestWritable(files, options.data_dir));
   MS_RETURN_IF_ERROR(files.MakeDirs(dir.spool));
   WarnOfUnknownFiles(files, options.data_dir);
+  // An earlier process may have been killed between a rename and its sync. Make the names durable
+  // before this process acts on them.
   MS_RETURN_IF_ERROR(files.SyncDir(options.data_dir));
   MS_RETURN_IF_ERROR(files.SyncDir(dir.member));
   return dir;
@@ -510,6 +531,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      ShrinkGoal goal) {
   const std::string name = ReadFaultyStore(files, member_dir).name;
   const std::string dir = member_dir + "/" + name;
+  // The caller spares a faulty store that the member still uses.
   if (name.empty() || dir == spared_dir) {
     return 0;
   }
@@ -551,8 +573,9 @@ std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
   const std::string faulty = ReadFaultyStore(files, dir.member).name;
   for (const std::string& name : NamesIn(files, dir.member).value_or(Names())) {
     const std::string path = dir.member + "/" + name;
-    if (!dir.installed && IsStoreName(name) && path != dir.store && name != faulty &&
-        files.Exists(path + kMemberIdFile)) {
+    // If store.current is lost, another store that was once in use may be the right one.
+    const bool is_other_store = IsStoreName(name) && path != dir.store && name != faulty;
+    if (!dir.installed && is_other_store && files.Exists(path + kMemberIdFile)) {
       return fmt::format("if {} is the store in use, write the line \"{} 0 0\" to {}{}", path, name,
                          dir.member, kCurrentFile);
     }
@@ -620,6 +643,8 @@ Status SetCurrentStore(FileSystem& files,
                               (exists ? "marked as faulty" : "missing"));
   }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> identity, ReadMemberId(files, member_dir));
+  // The copy of member.id comes first. It tells startup that this store is finished, so that the
+  // store is not deleted as a leftover if store.current is lost.
   if (identity) {
     MS_RETURN_IF_ERROR(WriteMemberId(files, store_dir, *identity));
   }

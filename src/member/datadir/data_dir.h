@@ -4,6 +4,8 @@
 //   <data-dir>/member.part/   an unfinished snapshot restore
 //   <data-dir>/member/        mode 0700
 //     member.id               the format number and the member's identity (member_id.h)
+//     directory.id            ties the member's place in Raft to this directory (member_id.h)
+//     fingerprint             tells the directory from a copy of it (live_copy.h)
 //     history                 the lineage ID (lineage_file.h)
 //     split, force.used       keep the member from becoming a second cluster (split_marks.h)
 //     wal/                    the WAL, unless --wal-dir is set
@@ -21,7 +23,12 @@
 //
 // Invariants  I1 A data directory counts as new only if its directories could be listed and contain
 //                none of a member's files. The first startup creates the WAL before any other such
-//                file.
+//                file. Otherwise an unmounted or unreadable directory would start an empty member,
+//                which would look like total data loss.
+//             I2 The current store is never deleted. Each deletion reads store.current again, so a
+//                caller with an outdated idea of the current store cannot destroy it.
+//             I3 A store that has diverged stays marked until it is replaced. Its files are intact,
+//                so startup would otherwise use it again.
 // Errors      FailedPrecondition carries a message for the operator. It is returned for an etcd
 //             directory, an unfinished restore, a WAL without its data directory, another member's
 //             store, or a newer format. Unavailable means that another process has locked the
@@ -101,7 +108,7 @@ struct DataDir {
   bool log_incomplete = false;
   // True if the directory holds etcd's data and has not been converted for Mainstay yet.
   bool made_by_etcd = false;
-  bool in_takeover = false;
+  bool in_takeover = false;  // True if a conversion of etcd's data has begun and not finished.
 };
 
 // Inspects the data directory and returns its paths and what it holds: nothing yet, a Mainstay

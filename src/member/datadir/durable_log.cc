@@ -73,6 +73,8 @@ class WalLog : public DurableLog {
   TrackedPool pool_;
 };
 
+// Implements OpenAtFirstWrite(). Until the first write, there is nothing to sync, release or close,
+// so those calls succeed without touching the damaged WAL.
 class LazyLog : public DurableLog {
  public:
   explicit LazyLog(std::function<StatusOr<RecoveredLog>()> open) : open_(std::move(open)) {}
@@ -118,13 +120,17 @@ wal::LogOptions WalOptions(const Options& options) {
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
   out.compress_entries = true;
+  // More unapplied data than this stays on disk and is replayed in pieces, so that a long WAL
+  // cannot exhaust the memory at startup.
   out.loaded_bytes_max = options.wal_segment_bytes / 2;
   out.segments_kept = options.max_wals;
+  // The sync marks are outside the WAL directory, so that they can reveal its loss (decision D26).
   out.marks_dir = options.data_dir + "/member";
   return out;
 }
 
 wal::LogOptions WalOptions(const Options& options, MetricRegistry& metrics) {
+  // These are etcd's buckets, from 1 ms to about 8 seconds, so that its dashboards keep working.
   const std::vector<double> bounds = ExponentialBuckets(0.001, 2, 14);
   wal::LogOptions out = WalOptions(options);
   out.sync_seconds =
@@ -189,7 +195,8 @@ LogOpener WalOpener(const Options& options,
     out.hard_state = found.hard_state;
     out.compacted = found.before;
     if (found.read && !found.entries.empty()) {
-      // Raft needs the uncommitted entries in memory. The leader has limited their size.
+      // Recovery has left the entries' data on disk. Load only the uncommitted entries, which Raft
+      // needs in memory. The leader has limited their size.
       out.unloaded_to = found.hard_state.commit;
       const auto load = [&entries = found.entries](raft::Entry entry) {
         entries[entry.index - entries.front().index].data = std::move(entry.data);

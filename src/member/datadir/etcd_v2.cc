@@ -151,10 +151,12 @@ V2Request TranslatedV2(uint64_t id, RequestKind kind, const std::string& request
 }
 
 V2Request TranslateV2Put(uint64_t id, std::string_view path, std::string_view value) {
+  // An empty Range request has no effect. The key holds no client data, so it may be dropped.
   if (path == kV2AuthEnabled) {
     return TranslatedV2(id, RequestKind::kRange, "");
   }
   if (path == kV2Version) {
+    // Report a malformed version as no v2 request, so that it never becomes the cluster version.
     if (!ParseServerVersion(value)) {
       return {};
     }
@@ -212,6 +214,8 @@ StatusOr<membership::View> DecodeV2Store(std::string_view json,
     MS_RETURN_IF_ERROR(LoadV2Key(path, value, &view));
   }
   for (const auto& [id, member] : view.members) {
+    // `id` is set only by the key raftAttributes. A member without that key would have no peer
+    // URLs.
     if (member.id != id || view.removed.contains(id)) {
       return DataLoss(
           fmt::format("the snapshot's v2 store contradicts itself about member {:x}", id.value()));
@@ -221,6 +225,9 @@ StatusOr<membership::View> DecodeV2Store(std::string_view json,
 }
 
 V2Request ReadV2Request(std::string_view data) {
+  // etcd's encoder begins every v2 request with its ID. This test keeps the call cheap for v3
+  // entries. The loop below then requires every field to have its v2 type, because a v3 request can
+  // begin with an ID too.
   if (!data.starts_with(static_cast<char>(VarintTag(kV2IdField)))) {
     return {};
   }

@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 #include "raft/codec.h"
 #include "store/membership/member.h"
@@ -29,18 +30,19 @@ raft::Entry ConfEntry(raft::EntryId at,
           .data = raft::EncodeConfChange(change)};
 }
 
-enum class Standing : uint8_t { kVoter, kLearner, kRemoved };
+// A member's part in the Raft configuration.
+enum class VotingStatus : uint8_t { kVoter, kLearner, kRemoved };
 
 // Returns the status of every member after the configuration changes in `entries` are applied to
 // `members`.
-StatusOr<std::map<MemberId, Standing>> StandingsAfter(const membership::View& members,
-                                                      const std::vector<raft::Entry>& entries) {
-  std::map<MemberId, Standing> out;
+StatusOr<std::map<MemberId, VotingStatus>> StatusesAfter(const membership::View& members,
+                                                         const std::vector<raft::Entry>& entries) {
+  std::map<MemberId, VotingStatus> out;
   for (const auto& [id, member] : members.members) {
-    out[id] = member.is_learner ? Standing::kLearner : Standing::kVoter;
+    out[id] = member.is_learner ? VotingStatus::kLearner : VotingStatus::kVoter;
   }
   for (const MemberId id : members.removed) {
-    out[id] = Standing::kRemoved;
+    out[id] = VotingStatus::kRemoved;
   }
   for (const raft::Entry& entry : entries) {
     if (entry.type != raft::EntryType::kConfChange) {
@@ -48,16 +50,19 @@ StatusOr<std::map<MemberId, Standing>> StandingsAfter(const membership::View& me
     }
     MS_ASSIGN_OR_RETURN(const raft::ConfChange change, raft::DecodeConfChange(entry.data));
     if (change.type == raft::ConfChangeType::kRemoveNode) {
-      out[change.node_id] = Standing::kRemoved;
+      out[change.node_id] = VotingStatus::kRemoved;
     } else if (change.type == raft::ConfChangeType::kAddNode) {
-      out[change.node_id] = Standing::kVoter;
+      out[change.node_id] = VotingStatus::kVoter;
     } else if (change.type == raft::ConfChangeType::kAddLearnerNode) {
-      out.try_emplace(change.node_id, Standing::kLearner);
+      // Adding a learner fails if the member exists or was removed, so it changes no known member.
+      out.try_emplace(change.node_id, VotingStatus::kLearner);
     }
   }
   return out;
 }
 
+// Returns the context of the configuration change that makes this member a voter. A learner is
+// promoted. A member that the membership lacks is added, and needs peer URLs for that.
 std::string OwnContext(MemberId self, bool is_learner, const Options& options) {
   membership::ChangeContext context;
   context.member.id = self;
@@ -108,6 +113,8 @@ std::vector<std::string> PeerUrlsInFlags(const Options& options) {
 }
 
 std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_members) {
+  // Every initial member writes these entries by itself, and Raft requires them to be identical.
+  // The order must therefore not depend on the order in --initial-cluster.
   std::ranges::sort(initial_members, {}, &membership::Member::id);
   std::vector<raft::Entry> entries;
   for (const membership::Member& member : initial_members) {
@@ -119,6 +126,7 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_me
 }
 
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
+  MS_CHECK(!entries.empty());
   log.hard_state = {Term(1), raft::kNoMember, entries.back().index};
   MS_RETURN_IF_ERROR(log.log->Append(entries, log.hard_state));
   MS_RETURN_IF_ERROR(log.log->Sync());
@@ -127,7 +135,10 @@ Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
 }
 
 Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log) {
-  // An uncommitted removal of this member must not take effect. The requests after it move up.
+  // Committing the whole log has one exception. Suppose that the log of A holds an uncommitted
+  // removal of A, and the operator forces A. That removal would leave the new cluster without a
+  // member, so it is dropped, along with all later configuration changes. The requests after it may
+  // have been acknowledged by the old leader, so they are appended again at lower indexes.
   const auto removes_self = [&log](const raft::Entry& entry) {
     if (!entry.is_conf_change() || entry.index <= log.hard_state.commit) {
       return false;
@@ -141,9 +152,11 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
   std::erase_if(entries, [](const raft::Entry& entry) { return entry.is_conf_change(); });
   log.entries.erase(removal, log.entries.end());
   const Index last = log.entries.empty() ? log.compacted.index : log.entries.back().index;
-  MS_ASSIGN_OR_RETURN(const auto standings, StandingsAfter(members, log.entries));
-  const auto self = standings.find(log.identity.member);
-  if (self != standings.end() && self->second == Standing::kRemoved) {
+  MS_ASSIGN_OR_RETURN(const auto statuses, StatusesAfter(members, log.entries));
+  const auto self = statuses.find(log.identity.member);
+  // A committed removal is final. A removed ID cannot be added again, and the member has missed all
+  // writes since.
+  if (self != statuses.end() && self->second == VotingStatus::kRemoved) {
     return FailedPrecondition(
         "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
         "instead");
@@ -159,12 +172,12 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
   }
   const auto next = [&] { return raft::EntryId{log.hard_state.term, last + entries.size() + 1}; };
   // Add or promote this member first, so that the cluster always has a voter.
-  if (self == standings.end() || self->second == Standing::kLearner) {
+  if (self == statuses.end() || self->second == VotingStatus::kLearner) {
     entries.push_back(ConfEntry(next(), raft::ConfChangeType::kAddNode, log.identity.member,
-                                OwnContext(log.identity.member, self != standings.end(), options)));
+                                OwnContext(log.identity.member, self != statuses.end(), options)));
   }
-  for (const auto& [id, standing] : standings) {
-    if (id != log.identity.member && standing != Standing::kRemoved) {
+  for (const auto& [id, status] : statuses) {
+    if (id != log.identity.member && status != VotingStatus::kRemoved) {
       entries.push_back(ConfEntry(next(), raft::ConfChangeType::kRemoveNode, id, ""));
     }
   }
@@ -216,6 +229,7 @@ std::vector<membership::Member> MembersNamedIn(std::span<const raft::Entry> entr
 }
 
 std::vector<membership::Member> InitialMembersIn(std::span<const raft::Entry> entries) {
+  // Every elected leader has a term above 1.
   const auto from_leader = [](const raft::Entry& entry) { return entry.term > Term(1); };
   return MembersNamedIn({entries.begin(), std::ranges::find_if(entries, from_leader)});
 }

@@ -30,6 +30,8 @@ StatusOr<ResolvedUrl> Resolve(const std::string& url, NameService& names) {
   if (parts.is_unix() || !parts.has_authority) {
     return ResolvedUrl{url};
   }
+  // localhost matches both loopback addresses without a lookup, so the result does not depend on
+  // the host's resolver.
   if (parts.location.starts_with("localhost:")) {
     return ResolvedUrl{url, fmt::format("{}://127.0.0.1:{}", parts.scheme, parts.port),
                        fmt::format("{}://[::1]:{}", parts.scheme, parts.port)};
@@ -74,6 +76,7 @@ Status CheckHasMember(const std::string& name, const UrlsByName& cluster) {
                    "couldn't find local name \"{}\" in the initial cluster configuration", name));
 }
 
+// Two members cannot listen at one URL, so one of them would be a voter that never responds.
 Status CheckNoUrlTwice(const UrlsByName& cluster) {
   std::set<std::string> seen;
   for (const auto& [name, urls] : cluster) {
@@ -87,6 +90,9 @@ Status CheckNoUrlTwice(const UrlsByName& cluster) {
   return absl::OkStatus();
 }
 
+// Checks that `named`, this member's URLs in --initial-cluster, are the ones that it advertises.
+// The peers dial `named`, so they could not reach the member otherwise. The branches only choose
+// the error text.
 Status CheckAdvertised(const std::string& name,
                        std::vector<std::string> advertised,
                        const std::vector<std::string>& named,
@@ -155,6 +161,7 @@ Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameS
   }
   std::sort(a.begin(), a.end());
   std::sort(b.begin(), b.end());
+  // Equal texts need no lookup, so a member can start before its name is in DNS.
   if (a == b) {
     return absl::OkStatus();
   }

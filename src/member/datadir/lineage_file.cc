@@ -14,6 +14,8 @@
 namespace mainstay::member {
 namespace {
 
+// The origin can come from a peer, and ends up in the logs and the lineage file, so its size needs
+// a limit. Real origins have fewer than 100 bytes.
 constexpr size_t kOriginBytesMax = 256;
 
 }  // namespace
@@ -27,6 +29,7 @@ std::string ForcedOrigin(MemberId member) {
 }
 
 uint64_t LineageIdOfEntry(std::string_view entry) {
+  // An ID of 0 would mean that the ID is unknown.
   return std::max<uint64_t>(LoadBE64(Sha256Of(entry).data()), 1);
 }
 
@@ -57,7 +60,8 @@ std::optional<Lineage> LineageFromJson(const Json& json) {
       out.start = start;
     }
   }
-  if (!json.ok() || !id || !parent || out.origin.size() > kOriginBytesMax) {
+  const bool well_formed = json.ok() && id && parent;
+  if (!well_formed || out.origin.size() > kOriginBytesMax) {
     return std::nullopt;
   }
   return out;
@@ -80,6 +84,7 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
     }
   }
   const std::optional<Lineage> lineage = LineageFromJson(json["history"]);
+  // The checksum is right, so this is no damage. Treating the file as absent would overwrite it.
   if (!lineage) {
     return FailedPrecondition(member_dir + kLineageFile + " has an unknown format");
   }

@@ -30,11 +30,15 @@ struct StoredLineage {
   // says that this member has served clients, whereas a restored peer's data would not.
   bool unused = false;
   // The peers that this member had admitted when `unused` was cleared. They belong to the same
-  // restore. After a crash in the first start, the member list may be too old to tell which peers
-  // were restored. These peers are trusted until it shows that a quorum has served clients. The set
-  // is nullopt if the member was not restored, is still unused, or first ran an older version.
+  // restore. Suppose that A, B and C are restored and serve, and A crashes before its store records
+  // that. After the restart, B says that it has served, but A's member list does not show it. A
+  // member that was left out of the restore would look the same. So A trusts these peers until its
+  // list shows that a quorum has served. The set is nullopt if the member was not restored, is
+  // still unused, or first ran an older version.
   std::optional<std::set<MemberId>> first_peers = std::nullopt;
   // The hexadecimal IDs of the rival lineages that this member has met while serving, oldest first.
+  // A serving cluster does not stop for a restore that began beside it. The list keeps a restart
+  // from making the member forget that, and take the same rival for a recovery that it has missed.
   std::vector<std::string> outlived{};
 
   friend bool operator==(const StoredLineage&, const StoredLineage&) = default;

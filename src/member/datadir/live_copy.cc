@@ -1,3 +1,5 @@
+// live_copy.h explains what a live copy is, and why it must be told from a damaged directory.
+
 #include "member/datadir/live_copy.h"
 
 #include <algorithm>
@@ -14,6 +16,7 @@ std::optional<bool> IsOriginalDir(FileSystem& files, const std::string& member_d
   if (actual.empty()) {
     return std::nullopt;
   }
+  // A fingerprint is one short line, so the limit only guards against a damaged file.
   const StatusOr<std::string> recorded = ReadWholeFile(files, member_dir + kFingerprintFile, 1024);
   return recorded.ok() ? std::optional(*recorded == actual) : std::nullopt;
 }
@@ -54,10 +57,13 @@ void RecordFingerprint(FileSystem& files, const std::string& member_dir) {
   }
 }
 
+// An unknown fingerprint counts as a copy here, because the operator has asked for the restore.
 bool MayBeLiveCopy(FileSystem& files, const std::string& member_dir, const LogSalvage& plan) {
   return !IsOriginalDir(files, member_dir).value_or(false) && IsLogIntactByItself(files, plan);
 }
 
+// An unknown fingerprint counts as the original here. Otherwise a member whose disk has lost
+// acknowledged writes would start without them, and nobody would have decided that.
 bool IsLiveCopy(FileSystem& files, const LogSalvage& plan) {
   return !plan.damage.empty() && !IsOriginalDir(files, plan.member_dir).value_or(true) &&
          IsUnwrittenAtMark(files, plan) && IsLogIntactByItself(files, plan);

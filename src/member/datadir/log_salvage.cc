@@ -1,3 +1,5 @@
+// log_salvage.h has the invariants.
+
 #include "member/datadir/log_salvage.h"
 
 #include <algorithm>
@@ -30,6 +32,8 @@ Status CheckLogFitsStore(raft::EntryId before,
   }
   const Term term =
       applied.index == before.index ? before.term : entries[applied.index - before.index - 1].term;
+  // Different terms mean different entries at one index. Term 0 means that the WAL does not know
+  // the term of the entry before its start.
   if (term != applied.term && term != Term(0)) {
     return DataLoss(fmt::format("{}, of term {}, but that entry has term {} in the WAL", store,
                                 applied.term.value(), term.value()));
@@ -42,6 +46,8 @@ Status CheckLogFitsStore(raft::EntryId before,
 }
 
 bool PredatesInstall(const DataDir& dir, raft::EntryId applied, Index before, Index commit) {
+  // The store is exactly as the snapshot left it, and the WAL has not committed that index, which
+  // its restart would have done. A WAL that begins after the store has a real gap.
   return dir.installed == applied && commit < applied.index && before <= applied.index;
 }
 
@@ -66,6 +72,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   plan.member_dir = dir.member;
   plan.wal_dir = dir.wal;
   wal::Contents& kept = plan.kept;
+  // Another member's WAL must not be replaced, as a wrong --wal-dir could cause. And a new WAL
+  // needs the member's IDs from either the old WAL or member.id.
   if (log.metadata.member != MemberId(0)) {
     MS_RETURN_IF_ERROR(CheckIdentity(dir, dir.wal, log.metadata));
   } else if (!dir.identity) {
@@ -96,6 +104,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   }
   const raft::EntryId last = kept.entries.empty() ? applied : kept.entries.back().id();
   plan.last_kept = last.index;
+  // Take the highest term that any source shows. In a lower term, the member could vote a second
+  // time or follow a deposed leader.
   Term term = std::max(log.hard_state.term, last.term);
   if (log.synced) {
     plan.last_synced = log.synced->last;

@@ -4,7 +4,9 @@
 //
 // Invariants  I1 No file is deleted. The old segments are kept as *.damaged.
 //             I2 If the cluster has other voters, the Raft log is marked as incomplete (data_dir.h)
-//                before the WAL changes.
+//                before the WAL changes. A crash in the other order would leave a shortened WAL
+//                that looks intact, and the member could help to elect a leader that lacks
+//                acknowledged writes.
 // Threads     The functions run on the caller's thread and read the WAL from the store's applied
 //             index onward.
 // Errors      Disk errors are passed on. FailedPrecondition means that the WAL belongs to another

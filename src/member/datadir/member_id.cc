@@ -11,6 +11,7 @@
 namespace mainstay::member {
 namespace {
 
+// The files hold one line each. The limit only keeps a damaged file from filling the memory.
 constexpr uint64_t kMemberIdBytesMax = 4096;
 
 std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {

@@ -26,6 +26,8 @@ inline constexpr unsigned kDataDirFormat = 4;
 // The format that Mainstay 0.3.0 upgrades. It may leave this number in the store's copy of the file.
 inline constexpr unsigned kPreviousDataDirFormat = 3;
 
+// The member ID, the cluster ID and a random instance number. Startup compares the copies, so that
+// a WAL or store from another directory is never combined with this one.
 using LogIdentity = wal::Metadata;
 
 // Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
@@ -35,7 +37,9 @@ std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);
 
-// Returns the ID of the data directory (raft/places.cc), or 0 if its file is absent or damaged.
+// Returns the ID of the data directory, or 0 if its file is absent or damaged. Raft counts a
+// member's votes only from the directory with this ID, so that an emptied directory cannot vote in
+// the name of the old one (raft/places.cc).
 StatusOr<uint64_t> ReadDirectoryId(FileSystem& files, const std::string& member_dir);
 // Writes the ID of the data directory. The file is durable when this returns.
 Status WriteDirectoryId(FileSystem& files, const std::string& member_dir, uint64_t id);

@@ -57,10 +57,12 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
   lease::LessorOptions lessor;
   lessor.min_ttl_seconds = lease::MinTtlSeconds(
       static_cast<int>(options.election_timeout / options.heartbeat), options.heartbeat);
+  // By then, the first revocation has been applied or has timed out.
   lessor.revoke_retry = options.request_timeout();
   lessor.checkpoints = options.lease_checkpoint;
   lessor.hint_interval = options.lease_hint_interval;
   lessor.loaded_index = backend.applied().index;
+  // Clients cannot renew while this process is paused, so that time must not expire their leases.
   lessor.discount_pauses = true;
   auto out = std::make_unique<lease::Lessor>(lessor, metrics);
   MS_RETURN_IF_ERROR(backend::ForEachBucketEntry(
@@ -107,6 +109,8 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
     state.places = *places;
     return state;
   }
+  // A cluster's first entry is a configuration change. Without the result, Raft would not know its
+  // voters.
   if (const Index at = backend.applied().index; at != Index(0)) {
     return DataLoss("the store is at index " + std::to_string(at.value()) +
                     " but holds no configuration");
@@ -126,6 +130,7 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
           return absl::OkStatus();
         }));
   }
+  // etcd replays its WAL from the position under these two keys. Mainstay stores that elsewhere.
   std::string index;
   AppendBE64(&index, applied.index.value());
   std::string term;
@@ -187,6 +192,7 @@ StatusOr<raft::ConfState> ConfStateFromJson(std::string_view json) {
     std::erase(unknown, name);
   }
   std::erase(unknown, "auto_leave");
+  // "auto_leave" belongs to a joint configuration, which Mainstay does not support.
   if (object["auto_leave"].Bool() || !object.ok() || !unknown.empty()) {
     return DataLoss("the stored confState is not a valid configuration: " + std::string(json));
   }

@@ -9,6 +9,8 @@
 namespace mainstay::member {
 namespace {
 
+// A shorter period shows a slow disk sooner, but has fewer samples. The minimum count keeps an idle
+// member from reporting the quantiles of one or two syncs.
 constexpr std::chrono::seconds kSyncPeriodMin{30};
 constexpr uint64_t kSyncsPerPeriodMin = 20;
 

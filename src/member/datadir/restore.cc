@@ -1,3 +1,5 @@
+// restore.h has the steps and the invariants.
+
 #include "member/datadir/restore.h"
 
 #include <algorithm>
@@ -23,7 +25,8 @@ namespace mainstay::member {
 namespace {
 
 constexpr Term kFirstTerm{1};
-// No real cluster reaches this term. Peers would reject a much higher one from a damaged snapshot.
+// The highest term that a restore adopts. No real cluster reaches it. A damaged snapshot can name a
+// term so high that the peers would drop this member's messages (raft::kPeerCounterMax).
 constexpr Term kRestoredTermMax{uint64_t{1} << 48};
 
 // The directories that a restore uses.
@@ -58,7 +61,10 @@ bool HoldsOwnLog(FileSystem& files, const RestorePaths& paths) {
   const auto own = ReadMemberId(files, paths.part);
   // Only the metadata is needed. With the highest index, Salvage() loads no entries.
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, paths.wal, Index(UINT64_MAX), {});
-  return own.ok() && own->has_value() && log.ok() &&
+  const bool restore_had_begun = own.ok() && own->has_value();
+  // The random instance in the metadata rules out the WAL of any other member or restore. A restore
+  // that died while it created the WAL has left only the temporary file of the first segment.
+  return restore_had_begun && log.ok() &&
          (log->metadata == **own || IsFree(files, paths.wal, {paths.wal + "/0.tmp"}));
 }
 
@@ -73,6 +79,7 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
   };
   const std::string wal_dir = normalized(member.wal_dir);
   out.own_wal_dir = !member.wal_dir.empty() && wal_dir != normalized(out.member + "/wal");
+  // Creating such a directory would create member/ before the restore is complete.
   if (out.own_wal_dir && wal_dir.starts_with(normalized(out.member))) {
     return InvalidArgument(
         fmt::format("wal-dir \"{}\" is inside \"{}\"; omit --wal-dir or choose another directory",
@@ -87,6 +94,7 @@ StatusOr<RestorePaths> FindRestorePaths(FileSystem& files, const Options& member
   if (out.own_wal_dir && !IsFree(files, out.wal, {}) && !HoldsOwnLog(files, out)) {
     return FailedPrecondition(fmt::format("wal-dir \"{}\" exists", member.wal_dir));
   }
+  // Record the directories that do not exist yet, so that a failure removes these and no others.
   for (std::string dir : {out.wal, out.data_dir}) {
     while (!dir.empty() && absl::IsNotFound(files.List(dir).status())) {
       // Skip other spellings of a directory, such as "data/" and "data/.".
@@ -149,6 +157,7 @@ raft::SnapshotMeta MetaOf(const std::vector<raft::Entry>& entries, const NewMemb
 struct MemberBuilder {
   Status Build() {
     MS_RETURN_IF_ERROR(ClearAttempt(files, paths));
+    // member.id comes before the WAL, so that a repeated restore can recognize that WAL as its own.
     MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part, who.ids));
     if (options.make_snapshot) {
       MS_RETURN_IF_ERROR(options.make_snapshot());
@@ -162,6 +171,7 @@ struct MemberBuilder {
     if (options.check_origin) {
       MS_RETURN_IF_ERROR(options.check_origin(lineage.origin));
     }
+    // The origin lets the restored members check that they all come from the same snapshot.
     MS_RETURN_IF_ERROR(WriteLineage(files, paths.part, {lineage, /*unused=*/true}));
     MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
     MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
@@ -181,6 +191,7 @@ struct MemberBuilder {
     import.position = {meta.index, meta.term};
     import.digest =
         options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
+    // The snapshot lists the old cluster's members, which the initial members replace.
     import.with_membership = false;
     import.bump_revision = options.bump_revision;
     for (const membership::Member& member : who.initial_members) {
@@ -268,6 +279,8 @@ Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
+  // The other IDs usually equal those of the old directory, whose files must not pass for this
+  // one's.
   who.ids.instance = SystemRandom().Next64();
   if (options.cluster_id != 0) {
     who.ids.cluster = ClusterId(options.cluster_id);

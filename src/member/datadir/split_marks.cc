@@ -1,3 +1,5 @@
+// split_marks.h explains what the two files prevent.
+
 #include "member/datadir/split_marks.h"
 
 #include <algorithm>
@@ -11,6 +13,7 @@
 namespace mainstay::member {
 namespace {
 
+// A mark holds one error message and some URLs. The limit only guards against a damaged file.
 constexpr uint64_t kSplitMarkBytesMax = 128 << 10;
 constexpr char kOverrideLine[] = "--force-new-cluster-despite-quorum\n";
 constexpr char kAbandonedPrefix[] = "/abandoned-";
@@ -57,6 +60,9 @@ Status MoveEntries(FileSystem& files,
   return files.SyncDir(dir);
 }
 
+// Returns the content of force.used. It includes the directory and the client URLs, so that a copy
+// of the directory on another host does not take a new flag for a leftover one. Ignoring the flag
+// would let that copy join the original cluster under a running member's ID.
 std::string ForceFlagLine(const Options& flags) {
   return fmt::format("--force-new-cluster --data-dir {} --advertise-client-urls {}\n",
                      flags.data_dir, Join(flags.advertise_client_urls, ","));
@@ -71,10 +77,14 @@ StatusOr<std::optional<SplitMark>> ReadSplitMark(FileSystem& files, const std::s
   }
   const std::string checked = text->substr(0, text->rfind(" crc "));
   const std::vector<std::string> lines = Split(checked, '\n');
+  // The lines are the owner, the reason and the rejoin URLs. A damaged mark still stops the member,
+  // because its existence alone shows that there is another cluster.
   if (*text != LineWithChecksum(checked) || lines.size() < 2) {
     return SplitMark{"this member has stopped in favor of another cluster; see its earlier log"};
   }
   MS_ASSIGN_OR_RETURN(const std::string owner, OwnerOf(files, member_dir));
+  // A mark of another owner is obsolete, because the member's files have been replaced. If either
+  // owner is unknown, the mark stays in force.
   if (!owner.empty() && !lines[0].empty() && owner != lines[0]) {
     return std::nullopt;
   }
@@ -104,11 +114,14 @@ Status StoppedBySplit(const std::string& member_dir, const SplitMark& mark) {
 Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(dir.member + kLockFile));
   const std::string into = fmt::format("{}{:016x}", kAbandonedPrefix, suffix);
-  // Without Mainstay's other files, this one would make the directory look like etcd's.
+  // Move `snap` first. If a crash left it without Mainstay's other files, the directory would look
+  // like etcd's.
   MS_RETURN_IF_ERROR(
       MoveEntries(files, dir.member, into, [](const auto& name) { return name == kSnapDir; }));
   MS_RETURN_IF_ERROR(
       MoveEntries(files, dir.wal, into, [](const auto& name) { return name.ends_with(".wal"); }));
+  // The mark stays so that an interrupted move is repeated. The lock file is in use, and the WAL
+  // directory may be a mount point.
   MS_RETURN_IF_ERROR(MoveEntries(files, dir.member, into, [&](const std::string& name) {
     return name != kSplitFile && name != kLockFile && dir.member + name != dir.wal &&
            !name.starts_with(kAbandonedPrefix);
@@ -129,6 +142,7 @@ Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const O
 
 Status RecordRefusedForce(FileSystem& files, const std::string& member_dir) {
   MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, member_dir + kForceUsedFile));
+  // Keep an earlier record, which says more than "refused" does.
   return exists ? absl::OkStatus()
                 : WriteFileAtomically(files, member_dir + kForceUsedFile, "refused\n");
 }

@@ -1,6 +1,12 @@
 // Reads and writes the two files with which a member remembers, across a restart, that it must not
 // become a second cluster. See member/repair/split_rules.h.
 //
+// Both files exist because a supervisor repeats a start with the same flags:
+//   - `split` records that the member has given way to another cluster. Otherwise the member would
+//     start and serve by itself as soon as that cluster is briefly unreachable.
+//   - `force.used` records that the last start had --force-new-cluster. Otherwise a flag that the
+//     operator forgot to remove would drop all members that have joined since.
+//
 // Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O,
 //             and their changes are durable when they return OK.
 // Sources     "Marks against a split" in docs/internals/on-disk-format.md.
@@ -49,11 +55,11 @@ Status RecordRefusedForce(FileSystem& files, const std::string& member_dir);
 
 // What the starts since the last one without --force-new-cluster have done with that flag.
 struct EarlierForce {
-  bool given = false;
-  // True if the member has run with the flag at the same place as now. Otherwise the flag was
-  // refused, or the directory may be a copy.
+  bool given = false;  // True if one of them had the flag.
+  // True if the member has run with the flag, and with the same --data-dir and client URLs as now.
+  // Otherwise the flag was refused, or the directory may be a copy.
   bool used_here = false;
-  bool with_override = false;
+  bool with_override = false;  // True if it also had --force-new-cluster-despite-quorum.
 };
 // Returns what the two functions above have recorded.
 StatusOr<EarlierForce> ReadEarlierForce(FileSystem& files,

@@ -19,7 +19,7 @@ bool IsUnused(const StoreRegistry::OpenStore& open_store) {
 }
 
 void CloseAndRemove(FileSystem& files, StoreRegistry::OpenStore open_store, bool keep) {
-  open_store.store.reset();
+  open_store.store.reset();  // The store borrows the backend, so it goes first.
   open_store.backend.reset();
   if (keep) {
     MS_LOG(kInfo, "keeping a faulty store for inspection").Str("path", open_store.dir);
