@@ -1,3 +1,6 @@
+// etcd_dir.h says what is read. Every check here runs while etcd's directory is still unchanged, so
+// after a refusal the operator can start etcd again.
+
 #include "member/takeover/etcd_dir.h"
 
 #include <algorithm>
@@ -70,6 +73,7 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   if (!read.ok()) {
     return Annotate(absl::StatusCode::kDataLoss, read, fmt::format("{}: ", path));
   }
+  // etcd stores the term since 3.5. Without it, the database cannot be matched to the WAL.
   if (head.applied.index > Index(0) && head.applied.term == Term(0)) {
     return FailedPrecondition(
         path + " was written by etcd 3.4 or older; upgrade the cluster to etcd 3.5 first");
@@ -78,6 +82,9 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
   return head;
 }
 
+// Returns the database that etcd itself would start from. etcd saves a snapshot from its leader as
+// <index>.snap.db, records it in the WAL, and only then renames it to `db`. After a crash in
+// between, `db` is older than the WAL's last snapshot, whose index is `snapshot`.
 StatusOr<DatabaseHead> FindDatabase(FileSystem& files, const std::string& dir, Index snapshot) {
   MS_ASSIGN_OR_RETURN(DatabaseHead head, ReadDatabaseHead(files, dir + kEtcdDatabase));
   const std::string received = fmt::format("{}/{:016x}.snap.db", dir, snapshot.value());
@@ -87,6 +94,8 @@ StatusOr<DatabaseHead> FindDatabase(FileSystem& files, const std::string& dir, I
   return head;
 }
 
+// Returns true if `entry` may change the membership, the cluster version or the v2 keys. Among the
+// applied entries, only these are needed again, so the others need not stay in memory.
 bool ConcernsCluster(const raft::Entry& entry) {
   if (entry.is_conf_change() ||
       member::ReadV2Request(entry.data.view()).kind != V2Request::Kind::kNone) {
@@ -155,8 +164,9 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
   return *cluster.view();
 }
 
-// The v2 store has no name for a member that has not served yet, but the database has one if that is
-// an initial member. LineageGuard needs the name to suspect a member that was left out of a restore.
+// The v2 store has no name for a member that has not served yet, but the database has one if that
+// is an initial member. LineageGuard needs the name to suspect a member that was left out of a
+// restore.
 void AddMissingNames(const membership::View& database, membership::View* cluster) {
   for (auto& [id, member] : cluster->members) {
     if (const membership::Member* const named = database.Find(id);
@@ -169,7 +179,8 @@ void AddMissingNames(const membership::View& database, membership::View* cluster
 // Checks for keys written through etcd's v2 API, which Mainstay cannot convert. `keys` holds the v2
 // keys that existed before `entries`. The function adds the keys that `entries` write, and removes
 // the keys that committed entries delete. If any key remains, `policy` decides between an error and
-// a warning.
+// a warning. An uncommitted entry may or may not take effect, so its write counts and its deletion
+// does not.
 Status CheckV2Data(std::set<std::string> keys,
                    std::span<const raft::Entry> entries,
                    Index commit,
@@ -182,6 +193,7 @@ Status CheckV2Data(std::set<std::string> keys,
     } else if (v2.removes != V2Request::Removes::kNothing && entry.index <= commit) {
       keys.erase(v2.path);
       if (v2.removes == V2Request::Removes::kTree) {
+        // This range holds exactly the keys that begin with the path and a slash.
         keys.erase(keys.lower_bound(v2.path + '/'), keys.lower_bound(v2.path + char{'/' + 1}));
       }
     }
@@ -211,6 +223,7 @@ Status CheckMembers(const membership::View& cluster,
   const auto disagree = [](MemberId id) {
     return DataLoss(fmt::format("the database and the WAL disagree about member {:x}", id.value()));
   };
+  // Each member of the WAL's snapshot must still be a member, or must have been removed.
   for (const MemberId id : known) {
     if (!cluster.members.contains(id) && !cluster.removed.contains(id)) {
       return disagree(id);
@@ -222,6 +235,8 @@ Status CheckMembers(const membership::View& cluster,
       known.insert(change.node_id);
     }
   }
+  // Each member must come from that snapshot or from a later entry. A voter never becomes a learner
+  // again, so such a member means that the database has missed a promotion.
   for (const auto& [id, member] : cluster.members) {
     if (!known.contains(id) ||
         (member.is_learner &&
@@ -238,12 +253,14 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   const std::optional<Version> version = ParseServerVersion(cluster.cluster_version);
   // Skip the version check if the cluster version is kClusterVersionMin ("3.0.0"). That value is
   // only a placeholder, which a new cluster uses until the versions of all members are known.
-  if (version && cluster.cluster_version != member::kClusterVersionMin &&
+  const bool has_real_version = version && cluster.cluster_version != member::kClusterVersionMin;
+  if (has_real_version &&
       (version < member::kEtcd35 || version > ParseServerVersion(member::kServerVersion))) {
     return FailedPrecondition(fmt::format(
         "the cluster runs etcd {}, and Mainstay takes over from 3.5, 3.6 and 3.7; {}",
         version->Short(), version < member::kEtcd35 ? "upgrade etcd first" : kNewerEtcdAdvice));
   }
+  // Only Mainstay writes an instance number into a WAL.
   if (log.identity.instance != 0) {
     return FailedPrecondition("the WAL in " + log.dir +
                               " was written by Mainstay and not by etcd; check --wal-dir");
@@ -252,8 +269,9 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   // but etcd's database does not. So compare the WAL's owner with --name, and fail if --name
   // belongs to a different member.
   const membership::Member* const self = cluster.Find(log.identity.member);
+  const bool owner_has_other_name = self != nullptr && self->IsStarted() && self->name != name;
   for (const auto& [id, member] : cluster.members) {
-    if (self != nullptr && self->IsStarted() && self->name != name && member.name == name) {
+    if (owner_has_other_name && member.name == name) {
       return FailedPrecondition(
           fmt::format("the WAL in {} belongs to member {}, not to {}; check --name and --wal-dir",
                       log.dir, self->name, name));

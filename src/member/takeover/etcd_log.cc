@@ -1,3 +1,5 @@
+// etcd_log.h explains why etcd's WAL needs a reader of its own.
+
 #include "member/takeover/etcd_log.h"
 
 #include <memory>
@@ -16,6 +18,8 @@
 namespace mainstay::takeover {
 namespace {
 
+// A .snap file is read into memory as a whole. It is normally a few kilobytes, and large only if it
+// holds v2 data.
 constexpr uint64_t kSnapFileBytesMax = 256 << 20;
 
 using RecordVisitor = std::function<Status(const wal::FrameView&)>;
@@ -23,6 +27,7 @@ using RecordVisitor = std::function<Status(const wal::FrameView&)>;
 // Returns the offset at which the partly written WAL record at `offset` would end if it were
 // complete. The result is computed from the record's length field.
 StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
+  // The top byte of the length field describes the padding.
   constexpr uint64_t kLengthMask = (uint64_t{1} << 56) - 1;
   std::string word;
   MS_RETURN_IF_ERROR(file.ReadAt(offset, sizeof(uint64_t), &word));
@@ -34,9 +39,11 @@ StatusOr<uint64_t> EndOfTornFrame(const File& file, uint64_t offset) {
 // it treats the first zeroed sector as the end of its WAL, and can silently drop acknowledged
 // entries after that sector.
 Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, bool is_last) {
+  // A crash can tear only the last segment, because etcd syncs a segment before it begins the next.
   if (end == wal::FrameResult::kBad || (end == wal::FrameResult::kTorn && !is_last)) {
     return DataLoss("walpb: crc mismatch");
   }
+  // etcd gives a segment its name only after writing the header, so an empty segment has lost data.
   if (offset == 0) {
     return DataLoss("the header of the segment is missing");
   }
@@ -70,6 +77,8 @@ Status ForEachRecord(FileSystem& files,
       } else if (frame.type != wal::kCrc) {
         status = visit(frame);
       } else if (i == 0 && offset == 0) {
+        // The checksum runs across segments. The earlier ones are deleted or skipped, so the first
+        // segment's starting value cannot be verified.
         crc = frame.crc;
       } else if (frame.crc != crc) {
         status = DataLoss("the checksum does not continue that of the records before");
@@ -97,6 +106,8 @@ StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir) {
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kMetadata) {
       const std::optional<wal::Metadata> identity = wal::DecodeMetadata(record.data);
+      // Every segment repeats the metadata. A difference means that the WALs of two members are
+      // mixed.
       if (!identity || (log.identity.member != MemberId(0) && *identity != log.identity)) {
         return DataLoss("the metadata is not that of this member");
       }
@@ -114,6 +125,8 @@ StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir) {
   if (log.identity.member == MemberId(0)) {
     return DataLoss("there is no WAL in " + dir + "; check --wal-dir");
   }
+  // etcd writes a snapshot record before the hard state that commits it. After a crash in between,
+  // etcd ignores that record, and its database does not have the snapshot's data.
   for (const raft::SnapshotMeta& meta : snapshots) {
     if (meta.index <= log.hard_state.commit && meta.index > log.snapshot.index) {
       log.snapshot = meta;
@@ -161,11 +174,13 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
     if (entry.index - base.index > entries.size() + 1) {
       return DataLoss(fmt::format("entries before index {} are missing", entry.index.value()));
     }
+    // An entry at an index that was already read replaces the log from there on.
     entries.resize(entry.index - base.index - 1);
     entry.data = needs_data(entry) ? Buffer::Copy(entry.data.view()) : Buffer();
     entries.push_back(std::move(entry));
     return absl::OkStatus();
   };
+  // Begin at the newest segment that reaches back to the snapshot, as etcd does.
   size_t first = log.segments.size() - 1;
   while (first > 0 && log.segments[first].first > base.index) {
     --first;

@@ -1,8 +1,11 @@
+// export.h has the invariants.
+
 #include "member/takeover/export.h"
 
 #include <algorithm>
 #include <memory>
 #include <optional>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -40,6 +43,13 @@ namespace {
 // directory.
 constexpr char kOwnFilesDir[] = "/files.mainstay";
 constexpr char kOwnLogDir[] = "/wal.mainstay";
+// The entries of member/ that an in-place export moves aside, in addition to the stores. They would
+// be out of date once etcd has run, and some would make the directory look like Mainstay's.
+constexpr std::string_view kOtherOwnFiles[] = {"/members.copy",          "/spool",
+                                               member::kMemberIdFile,    wal::kNewestMarkFile,
+                                               wal::kSyncedMarkFile,     member::kLineageFile,
+                                               member::kSplitFile,       member::kForceUsedFile,
+                                               member::kFingerprintFile, kKeptSnapDir};
 
 // All data to export.
 struct ExportPlan {
@@ -71,6 +81,7 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
   }
   wal::Contents log = std::move(found);
   MS_RETURN_IF_ERROR(member::CheckIdentity(dir, dir.wal, log.metadata));
+  // The store has lost data, which the WAL may not hold, such as the data of a snapshot.
   if (applied.index < std::max(log.snapshot.index, dir.installed.value_or(raft::EntryId()).index)) {
     return DataLoss("the store in " + dir.store + " is older than it has been before");
   }
@@ -84,7 +95,9 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
   MS_ASSIGN_OR_RETURN(log.snapshot.conf_state, member::LoadConfState(store));
   log.snapshot.index = applied.index;
   log.snapshot.term = applied.term;
+  // The WAL's commit index can lag, but etcd ignores a snapshot record beyond that index.
   log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
+  // A later takeover recognizes etcd's WAL by the absence of an instance number.
   log.metadata.instance = 0;
   return log;
 }
@@ -130,6 +143,8 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
     entry->data = {};
     return true;
   }
+  // Mainstay has decoded the request from a translated or normalized form. Export that form, so
+  // that etcd applies the same request.
   if (!request.rewritten.empty()) {
     entry->data = member::EncodeEntry(request.header, request.kind, request.request);
   }
@@ -150,19 +165,26 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
         {std::string(membership::kClusterVersionKey), cluster_version}};
   }
   auto& meta = plan->buckets[std::string(member::kMetaBucket)];
+  // etcd checks the storage version at startup, so it must follow the cluster version. etcd 3.5 has
+  // no such key, and later versions recognize its databases by that.
   meta.erase(std::string(member::kStorageVersionKey));
   if (ParseServerVersion(cluster_version) > member::kEtcd35) {
     meta.emplace(member::kStorageVersionKey, cluster_version);
   }
   wal::Contents& log = plan->log;
-  // etcd keeps the quota table for a later takeover, but would skip the changes that are in the WAL.
+  // etcd keeps the quota table for a later takeover, but would skip the changes that are in the
+  // WAL. So apply those changes here. An uncommitted change counts only in a cluster of one, where
+  // no other leader can replace it.
   std::string& quotas = plan->cluster.quota_table;
   MS_RETURN_IF_ERROR(log.ForEachEntry([&](raft::Entry entry) {
     lowered = AdaptEntry(version, &entry) || lowered;
-    if (member::DecodedEntry request;
-        !entry.is_conf_change() && member::DecodeEntry(entry.data.view(), &request) &&
-        (entry.index <= log.hard_state.commit || plan->cluster.members.size() == 1) &&
-        member::IsQuotaRequest(request)) {
+    member::DecodedEntry request;
+    const bool changes_quotas = !entry.is_conf_change() &&
+                                member::DecodeEntry(entry.data.view(), &request) &&
+                                member::IsQuotaRequest(request);
+    const bool will_commit =
+        entry.index <= log.hard_state.commit || plan->cluster.members.size() == 1;
+    if (changes_quotas && will_commit) {
       quotas = member::QuotaTableAfter(request, quotas).value_or(quotas);
     }
     return absl::OkStatus();
@@ -177,6 +199,7 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
     }
     return entries;
   };
+  // The entries of a long WAL are not in memory, so they are adapted whenever they are read.
   if (log.read) {
     log.read = [adapted, read = log.read](Index from, Index to,
                                           size_t bytes_max) -> StatusOr<std::vector<raft::Entry>> {
@@ -219,6 +242,7 @@ Status WriteEtcdMember(FileSystem& files, const ExportPlan& plan, const ExportPa
   MS_ASSIGN_OR_RETURN(const auto database,
                       files.Open(snap_dir + kEtcdDatabase, OpenMode::kReadWrite));
   MS_RETURN_IF_ERROR(database->DataSync());
+  // etcd 3.5 and 3.6 need a .snap file for the WAL's snapshot record (datadir/etcd_v2.h).
   if (plan.log.snapshot.index > Index(0)) {
     MS_RETURN_IF_ERROR(WriteSnapFile(
         files, snap_dir, {plan.log.snapshot, Buffer::Copy(member::EncodeV2Store(plan.cluster))}));
@@ -266,6 +290,9 @@ Status ExportTo(FileSystem& files, const ExportPlan& plan, const std::string& ou
 // points.
 Status ExportInPlace(FileSystem& files, const ExportPlan& plan, const member::DataDir& dir) {
   const std::string part = dir.member + "/export.part";
+  // Everything that needs disk space or can be refused comes before the rename (I4). The file
+  // `snap` and the fence keep etcd from starting on a mixture of both programs' files. member.id
+  // lets FinishExport() check that it was given the same WAL directory.
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.member + kOwnFilesDir));
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.wal + kOwnLogDir));
   MS_RETURN_IF_ERROR(member::KeepEtcdOut(files, dir.member));
@@ -286,11 +313,9 @@ Status PutOwnFilesAside(FileSystem& files,
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(member_dir));
   for (const std::string& plain : names) {
     const std::string name = "/" + plain;
-    if ((plain.starts_with("store") && name != member::kLockFile) || plain == "members.copy" ||
-        plain == "spool" || name == member::kMemberIdFile || name == wal::kNewestMarkFile ||
-        name == wal::kSyncedMarkFile || name == member::kLineageFile ||
-        name == member::kSplitFile || name == member::kForceUsedFile ||
-        name == member::kFingerprintFile || name == kKeptSnapDir) {
+    // The lock file stays, because the caller holds its lock.
+    const bool belongs_to_store = plain.starts_with("store") && name != member::kLockFile;
+    if (belongs_to_store || std::ranges::count(kOtherOwnFiles, name) > 0) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }
@@ -314,6 +339,7 @@ Status ExportEtcdDir(FileSystem& files,
   MS_RETURN_IF_ERROR(plan.log.ForEachEntry(RefuseMigrationStep));
   MS_ASSIGN_OR_RETURN(const auto known, member::LastKnownMembers(files, dir, store));
   MS_ASSIGN_OR_RETURN(const bool lowered, AdaptPlan(options.version, &plan));
+  // Lowering the version on one member alone would make it disagree with the others.
   if (lowered && known->members.size() != 1 && !options.whole_cluster) {
     return FailedPrecondition(
         fmt::format("the cluster version is above {0}, so etcd {0} cannot run beside the other "
@@ -337,11 +363,14 @@ Status FinishExport(FileSystem& files, const member::Options& member) {
   const std::string wal_dir = member.wal_dir.empty() ? member_dir + "/wal" : member.wal_dir;
   const std::string ready = member_dir + member::kExportedDir;
   MS_ASSIGN_OR_RETURN(const auto lock, files.Lock(member_dir + member::kLockFile));
+  // Make the rename that committed the export durable before anything that depends on it.
   MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
   MS_ASSIGN_OR_RETURN(const auto own, member::ReadMemberId(files, ready));
   MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files, wal_dir));
   MS_ASSIGN_OR_RETURN(const bool database_waits, CheckExists(files, ready + member::kSnapDir));
   const bool is_swapped = !database_waits;
+  // With a wrong --wal-dir, the swap would move another member's WAL. The copy of member.id may be
+  // missing only if a crash interrupted the removal of `ready`, which is the last step.
   if (own ? *own != found : !is_swapped) {
     return FailedPrecondition(wal_dir + " is not as the export left it; check --wal-dir");
   }
@@ -354,6 +383,8 @@ Status FinishExport(FileSystem& files, const member::Options& member) {
     MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + member::kSnapDir));
     MS_RETURN_IF_ERROR(MoveDurably(files, member::kSnapDir, ready, member_dir));
   }
+  // All of etcd's files are in place, so etcd may start. `ready` goes last, because its existence
+  // makes a repeated export continue here.
   MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir + kLogFence));
   MS_RETURN_IF_ERROR(files.SyncDir(wal_dir));
   MS_RETURN_IF_ERROR(files.RemoveTree(ready));

@@ -11,6 +11,7 @@ Status MoveDurably(FileSystem& files,
                    const std::string& from,
                    const std::string& to) {
   MS_ASSIGN_OR_RETURN(const bool is_taken, CheckExists(files, to + name));
+  // A rename would silently replace the file, and a conversion must not destroy any.
   if (is_taken) {
     return FailedPrecondition(from + name + " would overwrite " + to + name + "; move that away");
   }

@@ -1,3 +1,5 @@
+// takeover.h has the idea and the invariants.
+
 #include "member/takeover/takeover.h"
 
 #include <chrono>
@@ -20,7 +22,9 @@
 namespace mainstay::takeover {
 namespace {
 
+// A takeover of a large database is slow. Progress lines show the operator that it is not stuck.
 constexpr std::chrono::seconds kProgressPeriod{1};
+// Large enough for the disk's sequential speed. The exact size does not matter.
 constexpr size_t kPrefetchChunkBytes = 1 << 20;
 
 class Takeover {
@@ -45,6 +49,8 @@ class Takeover {
         .Str("data-dir", options_.data_dir)
         .Str("wal-dir", dir_.wal);
     MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
+    // The instance number ties the new store and the new WAL together, and tells that WAL from
+    // etcd's.
     etcd.log.metadata.instance = tools_.random.Next64();
     if (Status status = MakeAndCommit(etcd, lock); !status.ok()) {
       // Clean up the new files, unless etcd's snap directory has already been renamed. That rename
@@ -78,11 +84,13 @@ class Takeover {
       // lock.
       return absl::OkStatus();
     }
+    // Make the rename durable first. If a power failure undid it after the WALs were swapped,
+    // etcd's database would stand beside Mainstay's WAL.
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(CheckWalDir());
-    MS_ASSIGN_OR_RETURN(const bool guard_waits,
+    MS_ASSIGN_OR_RETURN(const bool snap_file_waits,
                         CheckExists(files_, new_member_ + member::kSnapDir));
-    if (guard_waits) {
+    if (snap_file_waits) {
       // Move the regular file `snap` into member/, where it keeps etcd from starting. First remove
       // any directory of that name. etcd creates such a directory if someone tries to start it
       // after Convert(). etcd's real database must be the one in `kept_snap_`.
@@ -95,6 +103,8 @@ class Takeover {
     for (const std::string& name : names) {
       MS_RETURN_IF_ERROR(MoveDurably(files_, "/" + name, new_member_, dir_.member));
     }
+    // The next step deletes the directory with its content, so make sure that nothing is left in
+    // it.
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> unmoved, files_.List(new_member_));
     if (!unmoved.empty()) {
       return FailedPrecondition(new_member_ + " still holds " + unmoved.front());
@@ -141,6 +151,8 @@ class Takeover {
     return FailedPrecondition(path + " is locked by another process; stop etcd first");
   }
 
+  // Fails if an earlier takeover has left etcd's files here. They must not be overwritten (I1), and
+  // `kept_snap_` would make IsCommitted() true before this conversion is complete.
   Status CheckNothingIsKept() {
     MS_ASSIGN_OR_RETURN(const auto segments, wal::ListSegments(files_, kept_log_));
     MS_ASSIGN_OR_RETURN(const bool database_is_kept, CheckExists(files_, kept_snap_));
@@ -195,15 +207,18 @@ class Takeover {
     const raft::SnapshotMeta& at = etcd.log.snapshot;
     snapshot::ImportOptions import;
     import.position = {at.index, at.term};
+    // Only a snapshot file ends in a SHA-256 digest. etcd's live database has none.
     import.digest = snapshot::DigestCheck::kSkip;
     import.entries = {{std::string(member::kMetaBucket), std::string(member::kConfStateKey),
                        member::ConfStateToJson(at.conf_state)}};
     import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                         snapshot::ImportSnapshotFile(files_, etcd.database, *backend, import));
+    // The member would apply the whole WAL on top of keys that already include it.
     if (at.index == Index(0) && imported.records > 0) {
       return DataLoss("it holds keys but has no consistent index");
     }
+    // The member list in the database of etcd 3.5 is unreliable, so use the one from ReadEtcdDir().
     MS_RETURN_IF_ERROR(member::ReplaceMembers(*backend, etcd.cluster));
     MS_LOG(kInfo, "checking the converted database")
         .Unsigned("records", imported.records)
@@ -311,6 +326,7 @@ Status TakeOverEtcdDir(const member::Options& options, const TakeoverTools& tool
     }
   }
   Status finished = takeover.Finish();
+  // Unavailable keeps its code, because it tells the caller to wait for the lock and try again.
   if (finished.ok() || absl::IsUnavailable(finished)) {
     return finished;
   }

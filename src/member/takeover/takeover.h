@@ -37,8 +37,10 @@ namespace mainstay::takeover {
 inline constexpr char kKeptSnapDir[] = "/snap.etcd";
 // The subdirectory of the WAL directory that preserves etcd's original WAL segments.
 inline constexpr char kKeptLogDir[] = "/wal.etcd";
-// The name of an empty directory that is placed among the WAL segments to keep etcd from starting.
-// etcd mistakes the directory for its newest segment, fails to read it, and exits.
+// The name of the fence, an empty directory that is placed among the WAL segments to keep etcd from
+// starting. etcd mistakes the directory for its newest segment, fails to read it, and exits.
+// Without the fence, an etcd that started after the rename of its snap directory could create an
+// empty database and serve from it (decision D56).
 inline constexpr char kLogFence[] =
     "/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal";
 
