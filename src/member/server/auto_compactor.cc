@@ -6,6 +6,9 @@ namespace mainstay::member {
 namespace {
 
 using std::chrono::nanoseconds;
+// The three values are etcd's, so that the same flags keep the same history. With a long retention,
+// compacting every hour keeps the store from holding two retention periods. Ten samples per
+// interval keep the target revision close to the retention.
 constexpr nanoseconds kIntervalMax = std::chrono::hours(1);
 constexpr nanoseconds kRevisionTick = std::chrono::minutes(5);
 constexpr int64_t kTicksPerInterval = 10;
@@ -37,7 +40,10 @@ std::optional<int64_t> AutoCompactor::Tick(MonoTime now, int64_t current_revisio
   }
   next_tick_ = now + tick_;
   const std::optional<int64_t> target = NextTarget(now, current_revision);
-  if (!target || !leader || outstanding_ || target == last_revision_) {
+  // Only the leader compacts, so that each compaction is proposed once. An idle store yields the
+  // same target again, which would only fail as already compacted.
+  const bool has_new_target = target && target != last_revision_;
+  if (!has_new_target || !leader || outstanding_) {
     return std::nullopt;
   }
   wait_ = interval_;

@@ -14,8 +14,8 @@ namespace mainstay::member {
 namespace {
 
 // If a member could not read its store or WAL at startup, it needs a copy of the data from the
-// leader. If no leader appears for this long, the member may restart instead. See
-// RestartIfDiskErrorsMayHavePassed().
+// leader. If no leader appears for this long, the member may restart instead. The time allows for
+// several elections at the default timeout of one second. See RestartIfDiskErrorsMayHavePassed().
 constexpr std::chrono::seconds kUnreadableWithoutLeaderMax{10};
 
 watch::HubOptions HubOptionsOf(const Options& options) {
@@ -25,9 +25,10 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   out.log_bytes_max = options.budgets.watch_log_bytes;
   out.all_streams_bytes_max = options.budgets.watch_output_bytes;
   out.watcher_bytes_max = options.budgets.watcher_bytes;
-  // The inbox keeps two buffers of about 200 bytes for each request.
+  // The inbox keeps two buffers of about 200 bytes for each request, so this limit keeps it below
+  // half of the watchers' budget.
   out.inbox_max = std::min(out.inbox_max, options.budgets.watcher_bytes / 1024);
-  // A match takes up to 32 bytes.
+  // A match takes up to 32 bytes, and the matches may use a quarter of the budget for output.
   out.matches_max = std::min(out.matches_max, options.budgets.watch_output_bytes / 4 / 32);
   if (const size_t shortage = options.budgets.shortage_bytes; shortage > 0) {
     out.memory_is_short = [shortage] { return AnonymousMemoryBytes() > shortage; };
@@ -36,6 +37,8 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   return out;
 }
 
+// Returns the election timeout in ticks, where a tick is one heartbeat interval. With fewer than
+// two, a follower could campaign between two heartbeats of a healthy leader.
 int ElectionTicksOf(const Options& options) {
   return std::max(2, static_cast<int>(options.election_timeout /
                                       std::max(options.heartbeat, std::chrono::milliseconds(1))));
@@ -53,6 +56,7 @@ raft::CoreOptions CoreOptionsOf(const Context& context, const BootResult& boot) 
   core.message_bytes_max = options.append_bytes_max;
   core.inflight_bytes_max = core.apply_bytes_max = options.budgets.entry_queue_bytes;
   core.uncommitted_bytes_max = options.budgets.uncommitted_bytes;
+  // A disk counts as stalled after the same time as a silent leader counts as dead.
   core.disk_stall_ticks = core.election_ticks;
   return core;
 }
@@ -148,6 +152,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
   boot.initial.entries.clear();
 }
 
+// Waits for the running jobs before any part is destroyed, because the jobs use the parts.
 Components::~Components() {
   pool.Close();
   maintenance_pool.Close();
@@ -166,6 +171,8 @@ transport::Members Components::PeerMembers() const {
     out.members.push_back({id, member.peer_urls});
   }
   out.removed.assign(view->removed.begin(), view->removed.end());
+  // The applied member list can be empty or old. Without these peers, the member could not reach
+  // the leader that brings the list up to date.
   for (const JoinedCluster::Peer& peer : boot.expected_peers) {
     if (view->Find(peer.id) == nullptr && !view->removed.contains(peer.id)) {
       out.members.push_back({peer.id, peer.peer_urls});
@@ -193,6 +200,7 @@ Status Components::CheckStoreForPeers() const {
   if (options.shadow) {
     return Unavailable("this member is a shadow, which takes no part in corruption checks");
   }
+  // A faulty store must not spread to a peer, and its hash must not count against a healthy one.
   if (!shared.repair.store_ok()) {
     return Unavailable("the store of this member is faulty");
   }
@@ -209,12 +217,14 @@ void Components::Maintain() {
   store_repair.Tick(now);
   log_repair.Tick(now);
   RestartIfDiskErrorsMayHavePassed(now);
+  // A snapshot in progress would give the wrong data to a follower.
   if (shared.repair.store_diverged()) {
     snapshot_sender.CancelSnapshots();
   }
   FreeSpace();
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
+  // A shadow proposes nothing but its own name and URLs.
   if (IsReady() && !options.shadow) {
     quota_repeater.Tick();
   }
@@ -250,6 +260,7 @@ void Components::FreeSpace() {
 // has been without a leader for a while. The files were left unchanged, so a restart succeeds once
 // the errors have stopped.
 void Components::RestartIfDiskErrorsMayHavePassed(MonoTime now) {
+  // A member that is ready or is receiving a store has been repaired, or is about to be.
   if (IsReady() || IsReceivingSnapshot() ||
       shared.leadership.LeaderlessFor(now) < kUnreadableWithoutLeaderMax) {
     return;
@@ -273,11 +284,20 @@ void Components::RaiseCorruptAlarm(MemberId member) {
                       Responder::Calling(done));
 }
 
+// Publishing makes the member ready for clients, so every check that must precede serving is here:
+//   - The initial corruption check has passed, or clients could read a diverged store.
+//   - The Raft log has an entry of an elected leader. Published URLs count as proof that a member
+//     has run before, so a new member would otherwise be mistaken for an emptied one.
+//   - The member has not lost entries, or has caught up and holds its place again.
+//   - A founder or a restored member has waited for its former peers, or it could serve as a second
+//     cluster beside them.
 bool Components::MayPublish() const {
   return corruption.start_checked() && !log_repair.looks_new() &&
          shared.repair.log() == LogPhase::kComplete && split_guard.MayPublish();
 }
 
+// Only a member without data may discard its files and rejoin another cluster by itself. Leases,
+// users and roles do not raise the revision, and a faulty store may hold anything.
 bool Components::HoldsData() const {
   const std::shared_ptr<const auth::View> auth = boot.users->view();
   return !shared.repair.store_ok() || shared.revision.load() > 1 || boot.lessor->size() > 0 ||
@@ -304,6 +324,8 @@ int64_t Components::DbSizeInUse() const {
 
 std::vector<AlarmMember> Components::ActiveAlarms() const {
   std::vector<AlarmMember> alarms = boot.alarms->Get(AlarmType::kNone);
+  // A full store is a measurement and no stored alarm (decision D147), but tools for etcd look for
+  // the alarm.
   const AlarmMember own{boot.self, AlarmType::kNoSpace};
   if (space.fill().full() && !std::ranges::binary_search(alarms, own)) {
     alarms.insert(std::ranges::upper_bound(alarms, own), own);

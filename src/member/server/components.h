@@ -134,14 +134,16 @@ class Components final : public watch::HeaderSource,
   // Owns the store's backend, which must outlive the MVCC store in `boot`.
   StoreRegistry stores;
   BootResult boot;
-  const std::unique_ptr<transport::Peers> router;  // All use of `env.peers` goes through it.
+  // All use of `env.peers` goes through the router, which relays around broken links.
+  const std::unique_ptr<transport::Peers> router;
   SharedState shared;
   Mailbox mailbox{shared.timer};
   TrackedPool pool{env.pool};
   TrackedPool maintenance_pool{env.maintenance_pool};
   const Context context;
 
-  // The parts, in order of construction.
+  // The parts, in order of construction. They are destroyed in the reverse order, so a part may
+  // keep a reference to any earlier one.
   HealthMonitor health_monitor;
   Logins logins;
   const Authorizer authorizer;
@@ -177,6 +179,7 @@ class Components final : public watch::HeaderSource,
   const std::unique_ptr<transport::Host> peer_host;
 
  private:
+  // Returns an error if peers must not get a hash or a copy of this member's store.
   Status CheckStoreForPeers() const;
   void RestartIfDiskErrorsMayHavePassed(MonoTime now);
 

@@ -12,7 +12,8 @@ namespace mainstay::member {
 namespace {
 
 // Returns kOk if `target` is exactly one minor version below the cluster version and no downgrade
-// is in progress.
+// is in progress. These are etcd's rules, because etcd can run only one minor version apart from
+// its cluster.
 Error CheckDowngrade(const membership::View& cluster, const Version& target) {
   const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
   if (!current) {
@@ -40,12 +41,14 @@ Sequence RunDowngrade(const membership::Cluster& cluster,
     if (!target) {
       co_return responder.Send(Error::kWrongDowngradeVersionFormat);
     }
+    // A lagging member could otherwise check against an old version, or miss a running downgrade.
     consensus.ReadBarrier(step.responder());
     error = (co_await step).error;
     error = error == Error::kOk ? CheckDowngrade(*cluster.view(), *target) : error;
     request.set_enabled(true);
     request.set_ver(target->Full());
   }
+  // As in etcd, canceling without a downgrade is logged, but succeeds.
   if (action == kCancel && !cluster.view()->downgrade.enabled) {
     MS_LOG(kWarn, "failed to cancel downgrade").Error(ErrorText(Error::kNoInflightDowngrade));
   } else if (action != kValidate && error == Error::kOk) {

@@ -17,10 +17,16 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// All hints are due together, so they go out in small entries that do not hold up the applier.
+// The most leases in one Raft entry. Checkpoints and hints both record the remaining TTLs for the
+// next leader (docs/internals/leases.md). The limit for checkpoints is etcd's. All hints are due
+// together, so they go out in small entries that do not hold up the applier.
 constexpr size_t kCheckpointsMax = 1000, kHintsMax = 50;
+// The pause between two such entries, which limits the hints to 1,000 a second.
 constexpr std::chrono::nanoseconds kCheckpointPause = milliseconds(50);
+// The period of Host::Maintain(). It trades the delay of a repair against the work of an idle
+// member.
 constexpr std::chrono::nanoseconds kMaintenance = seconds(1);
+// The pause after a failed proposal, so that an error that returns at once causes no busy loop.
 constexpr std::chrono::nanoseconds kRetry = milliseconds(500);
 
 // A removed member keeps running for this long, so that it can still tell the other members that
@@ -124,6 +130,7 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
     outstanding_[slot] = true;
   }
   const auto done = [this, task, revision](const Reply& reply) {
+    // The reply arrives on another thread, and the tasks' state belongs to the timer thread.
     c_.mailbox.Post([=, this, error = reply.error] { OnProposalDone(task, revision, error); });
   };
   consensus_.ProposeOwn(kind, std::move(request), only_term, Responder::Calling(done));
@@ -132,6 +139,7 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
 
 void Housekeeper::OnRemoved() {
   MonoTime never = kNever;
+  // Only the first report sets the time. Peers repeat theirs, which would postpone it forever.
   if (shutdown_at_.compare_exchange_strong(never, c_.clock.Now() + kShutdownDelayAfterRemoval)) {
     MS_LOG(kWarn, "this member was removed from the cluster and will shut down")
         .Hex("local-member-id", c_.self.value());
@@ -162,6 +170,7 @@ bool Housekeeper::RunOnce() {
     c_.shared.fatal.Raise(RemovedFromCluster());
     return false;
   }
+  // Results come first, so that the tasks below see which proposals are still outstanding.
   bool any = c_.mailbox.Drain();
   any = leader_calls_.Run(now) || any;
   lineage_.Tick(now, ready());
@@ -210,15 +219,23 @@ MonoTime Housekeeper::NextWake() const {
 
 // Proposes a Raft entry that publishes this member's name and client URLs. A follower repeats the
 // proposal until it has applied such an entry, because a proposal or its result can get lost.
-// Publishing twice is harmless.
+// Publishing twice is harmless. A leader appends the entry itself, so it repeats the proposal only
+// after an error or in a new term.
+//
+// Applying this entry makes the member ready. It proves that the member reaches a quorum, and has
+// applied everything that was committed before it started.
 void Housekeeper::Publish(MonoTime now) {
-  if (ready() || !c_.shared.leadership.has_leader() || !host_.MayPublish() ||
-      !lineage_.MayPublish()) {
+  const bool wants_to_publish = !ready() && c_.shared.leadership.has_leader();
+  // LineageGuard is asked last, because the call records on disk that a restored member is about to
+  // serve.
+  if (!wants_to_publish || !host_.MayPublish() || !lineage_.MayPublish()) {
     publish_ = {};
     return;
   }
   const uint64_t term = c_.shared.leadership.term().value();
   const uint64_t installs = c_.shared.installs.load(std::memory_order_acquire);
+  // A new leader may lack the proposal, and a snapshot may contain it without producing a reply.
+  // Propose again at once, instead of waiting for the request timeout.
   if (term != publish_.term || installs != publish_.installs) {
     publish_ = {
         .term = term, .installs = installs, .repeat_at = now, .pause = c_.options.heartbeat};
@@ -240,9 +257,12 @@ void Housekeeper::DecideVersion(MonoTime now) {
   versions_.Observe(*cluster);
   // Only the leader sets the cluster version, and only after it has applied an entry of its own
   // term. Until then, the Raft log may contain an unapplied version change, so the leader could
-  // decide based on an outdated version.
-  if (!c_.shared.leadership.leads() || Outstanding(PeriodicTask::kVersion) ||
-      Term(applied_term) != c_.shared.leadership.term() || cluster->Find(c_.self) == nullptr) {
+  // decide based on an outdated version. A leader that has been removed leaves the decision to its
+  // successor, because its own version no longer matters.
+  const bool leads_with_current_state =
+      c_.shared.leadership.leads() && Term(applied_term) == c_.shared.leadership.term();
+  const bool is_member = cluster->Find(c_.self) != nullptr;
+  if (!leads_with_current_state || !is_member || Outstanding(PeriodicTask::kVersion)) {
     return;
   }
   const std::optional<std::string> next = versions_.Next(*cluster, now);
@@ -274,6 +294,9 @@ void Housekeeper::RevokeExpiredLeases(MonoTime now) {
     revocations_.Add(store_.UsageOfLease(*id).keys);
     etcdserverpb::LeaseRevokeRequest request;
     request.set_id(id->value());
+    // The revocation is valid only in this leader's term. Suppose that A finds a lease expired, but
+    // B has already replaced A and renewed the lease. If A forwarded its proposal to B, a live
+    // lease would be revoked.
     Term only_in_term = *term;
     MS_PLANT(kRevokeUnfenced, only_in_term = Term(0));
     consensus_.ProposeOwn(RequestKind::kLeaseRevoke, wire::Serialize(request), only_in_term,
@@ -296,6 +319,8 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
   if (!term || !IsActiveLeader(now) || Outstanding(PeriodicTask::kCheckpoint)) {
     return;
   }
+  // Hints name the index at which they were computed, so that members can ignore a hint that a
+  // later entry has made obsolete. Read the index first, so that it is never newer than the hints.
   const uint64_t applied = c_.shared.applied_index.load();
   const std::vector<lease::Checkpoint> due =
       lessor_.DueCheckpoints(now, c_.options.lease_checkpoint ? kCheckpointsMax : kHintsMax);

@@ -73,7 +73,7 @@ class Housekeeper : public Task {
     // again.
     uint64_t installs = 0;
     MonoTime repeat_at = kNever;
-    std::chrono::nanoseconds pause{0};
+    std::chrono::nanoseconds pause{0};  // Doubles with each repetition, up to an election timeout.
   };
 
   // `revision` is the target revision, if the proposal was a compaction.
@@ -95,7 +95,9 @@ class Housekeeper : public Task {
                       MonoTime now,
                       Term only_term);
   bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
-  // Returns true if this member is the leader and its Raft thread is not stalled.
+  // Returns true if this member is the leader and its Raft thread is not stalled. A stalled leader
+  // may have been replaced without knowing it, and its lease deadlines then lack the newest
+  // renewals.
   bool IsActiveLeader(MonoTime now) const;
 
   const Context& c_;

@@ -42,6 +42,7 @@ void LeaderCalls::SendCall(Request request, Responder responder) {
   } else if (due.request != nullptr) {
     Send(due, leader);
   } else if (leader == c_.self) {
+    // This member has just become the leader. Let Run() hand the request back at once.
     c_.shared.timer.Wake();
   }
 }
@@ -74,6 +75,7 @@ void LeaderCalls::OnResponse(const Due& due,
       responder = std::move(at->second.responder);
       open_.erase(at);
     } else if (at->second.sent_to == from) {
+      // A late failure from a former leader says nothing about the call to the current one.
       at->second.retry_at = c_.clock.Now() + kPause;
     }
   }
@@ -93,7 +95,10 @@ bool LeaderCalls::Run(MonoTime now) {
     for (auto at = open_.begin(); at != open_.end();) {
       Open& open = at->second;
       const bool is_due = open.sent_to != leader || open.retry_at <= now;
-      if (open.deadline <= now || leader == c_.self || (is_due && open.responder.abandoned())) {
+      // A keep-alive is not repeated once its client has gone, because it would extend the lease
+      // of a client that may be dead.
+      const bool is_unwanted = is_due && open.responder.abandoned();
+      if (open.deadline <= now || leader == c_.self || is_unwanted) {
         ended.push_back(std::move(open.responder));
         at = open_.erase(at);
         continue;
@@ -123,6 +128,7 @@ MonoTime LeaderCalls::NextWake() const {
   MonoTime next = kNever;
   MutexLock lock(mu_);
   for (const auto& [id, open] : open_) {
+    // Without a leader, Run() cannot retry, so a `retry_at` in the past would cause a busy loop.
     next = std::min(next, leader_known ? std::min(open.deadline, open.retry_at) : open.deadline);
   }
   return next;

@@ -48,6 +48,8 @@ class LeaderCalls {
   // Fails all pending requests with `error`.
   void FailAll(Error error);
 
+  // Bounds the memory of the requests that pile up while there is no leader. Further requests fail
+  // with kTooManyRequests.
   static constexpr size_t kRequestsMax = 100'000;
 
  private:

@@ -10,6 +10,8 @@
 namespace mainstay::member {
 namespace {
 
+// A request is the term, followed by an ID and the remaining nanoseconds for each lease. Each is
+// one word, so this many leases keep the body below 64 KiB.
 constexpr size_t kDeadlinesPerCall = 4000;
 constexpr size_t kDeadlineWordBytes = 8;
 
@@ -37,8 +39,12 @@ Sequence LeaseHandover::Send(Term term, MonoTime fault_began, absl::AnyInvocable
   Step step;
   consensus_.ReadBarrier(step.responder());
   Error error = (co_await step).error;
+  // Measure from the start of the fault that caused the handover, because clients may have been
+  // unable to renew since then.
   const std::vector<lease::TimeLeft> leases =
       lessor_.FormerDeadlines(term, std::min(fault_began, c_.clock.Now()));
+  // The clients of a member that shuts down must reconnect before they can renew. Leave them time
+  // for that, or a lease that was about to be renewed would expire because of a planned restart.
   const lease::Time least = stopping_.load() ? 2 * c_.options.election_timeout : lease::Time(0);
   for (size_t at = 0; at < leases.size() && error == Error::kOk; at += kDeadlinesPerCall) {
     c_.peers.SendCall(
@@ -57,6 +63,7 @@ Sequence LeaseHandover::Send(Term term, MonoTime fault_began, absl::AnyInvocable
 
 Sequence LeaseHandover::Receive(std::string body,
                                 absl::AnyInvocable<void(transport::CallResponse)> done) {
+  // The body must be one word for the term and two for each lease.
   if (body.size() % (2 * kDeadlineWordBytes) != kDeadlineWordBytes) {
     co_return done({kHttpBadRequest});
   }

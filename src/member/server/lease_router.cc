@@ -1,3 +1,5 @@
+// lease_router.h has the idea and the invariants.
+
 #include "member/server/lease_router.h"
 
 #include <optional>
@@ -96,7 +98,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   using enum lease::RenewResult::Outcome;
   const Leadership& leadership = c_.shared.leadership;
   Step step;
-  bool waited = false;
+  bool waited = false;  // True after a successful wait, such as a read barrier.
   // A renewal must clear the lease's checkpoint, or a new leader would expire the lease too early.
   // Lessor::Renew() returns this number when it asks for that step. Passing the number back tells
   // the lessor that the checkpoint is cleared.
@@ -106,6 +108,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     if (!leads && from == From::kClient) {
       leader_calls_.SendCall(RenewCall(c_.shared, id), step.responder().PartOf(responder));
       Reply from_leader = co_await step;
+      // kLeaderChanged means that this member has become the leader, and must renew by itself.
       if (from_leader.error != Error::kLeaderChanged || responder.abandoned()) {
         co_return responder.Send(std::move(from_leader));
       }
@@ -117,12 +120,16 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     // is read afterward could already include the lease's revocation. The response would then
     // report a live lease at a revision where its keys are deleted.
     Reply reply = CurrentReply(c_.shared);
+    // The result can be trusted if this member still leads (I1), and no revocation is on its way
+    // (I3). A successful wait settles both, so that the request does not wait again and again.
     const bool reliable = leads && (waited || !(MustConfirmLeadership() || MayBeRevoked(id)));
     // Renew even if the result is not reliable, so that the lease does not expire during the wait.
     lease::RenewResult result = lessor_.Renew(id, c_.clock.Now(), cleared_round);
     if (!reliable) {
       result.outcome = kNotPrimary;
     }
+    // An unknown lease is reported as missing only if no unapplied entry can be its grant. A client
+    // that got the grant from a faster member would otherwise give up a live lease.
     if (result.outcome == kNotFound && (waited || !ApplyLags())) {
       co_return ReportMissing(LeaseRenewResult{0}, std::move(responder));
     }
@@ -152,6 +159,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       consensus_.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
+    // These errors are about this member and not about its leadership, so the client gets them as
+    // is.
     if (error == Error::kStopped || error == Error::kStoreFault ||
         error == Error::kTooManyRequests) {
       co_return responder.Send(error);
@@ -179,6 +188,8 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, From from, Responder responder) {
       co_return responder.Send(std::move(from_leader));
     }
   }
+  // Wait if the lease may be granted or revoked by an unapplied entry, if this new leader has no
+  // deadlines yet, or if it may have been deposed (I1).
   if (ApplyLags() || !lessor_.primary_term() || MustConfirmLeadership()) {
     consensus_.ReadBarrier(step.responder());
     const Error error = (co_await step).error;

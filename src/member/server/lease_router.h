@@ -3,8 +3,9 @@
 // requests to the leader.
 //
 // Invariants  I1 A leader that may have been deposed confirms its leadership with a quorum before
-//                it responds.
-//             I2 A request that another member forwarded is never forwarded again.
+//                it responds. Otherwise it could renew a lease that its successor has revoked.
+//             I2 A request that another member forwarded is never forwarded again. Two members
+//                that take each other for the leader would otherwise pass it back and forth.
 //             I3 No renewal succeeds after any member has acknowledged the revocation of its lease,
 //                unless this leader has been replaced within Leadership::kSilenceMax.
 // Threads     The methods are coroutines that may be started on any thread (see sequence.h).
@@ -42,8 +43,10 @@ class LeaseRouter {
   Sequence TimeToLive(LeaseId id, From from, Responder responder);
 
  private:
-  // Responds with `body`, which says that a lease does not exist, once its keys are gone too.
+  // Responds with `body`, which says that a lease does not exist, once its keys are gone too. A
+  // client that hears of the loss must not be able to read those keys afterward.
   void ReportMissing(ReplyBody body, Responder responder);
+  // Returns true if committed entries are not applied yet. One of them may grant an unknown lease.
   bool ApplyLags() const;
   bool MustConfirmLeadership() const;
   bool MayBeRevoked(LeaseId id) const;

@@ -1,3 +1,5 @@
+// membership_changes.h explains why the voters are probed before a change.
+
 #include "member/server/membership_changes.h"
 
 #include <algorithm>
@@ -37,6 +39,7 @@ raft::ConfChange ToConfChange(const MemberChange& change, const Options& options
       out.type = change.is_learner ? raft::ConfChangeType::kAddLearnerNode
                                    : raft::ConfChangeType::kAddNode;
       context.member.is_learner = change.is_learner;
+      // The limit travels in the entry, so that members with different flags apply it alike.
       if (change.is_learner) {
         context.learners_max = static_cast<uint64_t>(options.learners_max);
       }
@@ -106,7 +109,8 @@ void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal)
       .Error(detail->text);
 }
 
-// Returns true if `change` removes a member that may bypass a broken link for the member `id`.
+// Returns true if `change` removes a member that may bypass a broken link for the member `id`. If A
+// reaches C only through B, then C looks healthy, but removing B cuts it off.
 bool RemovesRelayOf(const Context& context, const MemberChange& change, MemberId id) {
   return change.kind == MemberChange::Kind::kRemove && change.id != raft::kNoMember &&
          (change.id == context.self ? context.peers.ReportOf(id).needs_relay()
@@ -132,6 +136,8 @@ void MembershipChanges::Change(MemberChange change, Responder responder) {
       return responder.Send(Error::kMemberBadUrls);
     }
     change.peer_urls = *std::move(urls);
+    // As in etcd, the time is part of the ID. A member that is added again at the same URLs must
+    // not get its old ID, which stays on record as removed.
     const auto now = std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow());
     change.id = membership::ComputeMemberId(change.peer_urls, "", now.count());
   }
@@ -151,7 +157,7 @@ void MembershipChanges::Update(const MemberChange& change, Responder responder) 
 // A promotion is always checked. etcd forwards it to the leader, because only the leader knows
 // whether the learner is in sync. Mainstay instead probes the learner directly, so any member can
 // decide. This also works for clients that authenticate with a certificate and so lack the auth
-// token that forwarding needs.
+// token that forwarding needs. Removing a learner changes no quorum, and is not checked.
 bool MembershipChanges::NeedsCheck(const MemberChange& change) const {
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
@@ -166,12 +172,14 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
   Step step;
   Reply reply{.error = Error::kCanceled};
   while (reply.error == Error::kCanceled && c_.clock.Now() < deadline) {
-    // Read the index first, so that the check sees every change up to it.
+    // Read the index first, so that the check sees every change up to it. The proposal fails with
+    // kCanceled if another change follows that index. Index 0 would turn that condition off.
     const Index checked_at(std::max<uint64_t>(c_.shared.applied_index.load(), 1));
     if (NeedsCheck(change)) {
       Check(change, step.responder());
       reply = co_await step;
     } else {
+      // Even without checks the last voter stays, because nothing could be committed without it.
       reply.error =
           removes && c_.cluster.view()->IsOnlyVoter(change.id) ? Error::kLastVoter : Error::kOk;
     }
@@ -184,6 +192,7 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
     if (removes && change.id == c_.shared.leadership.leader() &&
         c_.cluster.view()->Voters().size() > 1) {
       const MemberId successor = change.id == c_.self ? raft::kNoMember : c_.self;
+      // Raft abandons a transfer after one election timeout, so this limit is only a backstop.
       consensus_.TransferLeadership(successor, 2 * c_.options.election_timeout, step.responder());
       co_await step;
     }
@@ -194,6 +203,7 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
                                    step.responder().PartOf(responder));
     }
     reply = co_await step;
+    // Do not start over for a client that has gone. Nobody would expect the change any more.
     if (responder.abandoned()) {
       break;
     }
@@ -261,6 +271,8 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
     if (!c_.shared.accepting.load()) {
       co_return responder.Send(Error::kStopped);
     }
+    // The probe is etcd's GET /downgrade/enabled, which makes a member perform a linearizable read.
+    // Disconnected members count as down without a probe.
     std::vector<MemberId> others = RemainingVoters(*c_.cluster.view(), change);
     std::erase_if(others, [this](MemberId id) { return ActiveSince(id) == kNever; });
     Probes probes;
@@ -287,6 +299,7 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
   if (change.kind == Kind::kAdd) {
+    // Voters that were added but never started raise the quorum without helping to reach it.
     if (!change.is_learner && !cluster->ReadyToAddVoter()) {
       return NotEnoughStarted(*cluster);
     }
@@ -312,6 +325,7 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
   if (member == nullptr || !member->is_learner) {
     return {.error = member == nullptr ? Error::kMemberNotFound : Error::kMemberNotLearner};
   }
+  // A learner that lags would raise the quorum before it can acknowledge new entries.
   if (const std::string_view reason = UnhealthyReason(change.id, probes); !reason.empty()) {
     return Refusal(Error::kLearnerNotReady, fmt::format("{} {}", NameOf(*member), reason));
   }
@@ -328,9 +342,9 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
   // As in etcd, a voter that connected less than kHealthyFor ago may be unstable. Such a voter does
   // not count as healthy when adding a member or removing a running member. It does count when
   // promoting a learner or removing a member that is down.
-  const bool needs_steady_members =
-      change.kind == Kind::kAdd ||
-      (change.kind == Kind::kRemove && (change.id == c_.self || ActiveSince(change.id) != kNever));
+  const bool removes_running_member =
+      change.kind == Kind::kRemove && (change.id == c_.self || ActiveSince(change.id) != kNever);
+  const bool needs_steady_members = change.kind == Kind::kAdd || removes_running_member;
   const MonoTime steady_since = c_.clock.Now() - kHealthyFor;
   const std::vector<MemberId> voters = RemainingVoters(cluster, change);
   std::vector<std::string> causes;
@@ -362,7 +376,7 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
 
 std::string_view MembershipChanges::UnhealthyReason(MemberId id, const Probes& probes) const {
   if (id == c_.self) {
-    return {};
+    return {};  // Check() tests this member with a read barrier.
   }
   if (ActiveSince(id) == kNever) {
     return kNotResponding;
@@ -424,6 +438,7 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
     consensus_.TransferLeadership(raft::kNoMember, c_.options.election_timeout, step.responder());
     error = (co_await step).error;
   }
+  // kNotLeader means that another member leads by now, which is all that the caller wants.
   const bool handed_over = error == Error::kOk || error == Error::kNotLeader;
   if (!handed_over) {
     MS_LOG(kWarn, "leadership transfer failed").Hex("local-member-id", c_.self.value());

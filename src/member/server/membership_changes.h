@@ -44,6 +44,8 @@ class MembershipChanges {
   void Update(const MemberChange& change, Responder responder);
   // Checks and proposes an addition, a removal or a promotion. Starts over if another change is
   // committed in between, because two changes that are safe alone can lose the quorum together.
+  // Suppose that D of the voters A, B, C and D is down. Removing either B or C leaves two healthy
+  // voters of three. Removing both leaves one of two.
   Sequence CheckAndPropose(MemberChange change, Responder responder);
   bool NeedsCheck(const MemberChange& change) const;
   // Proposes the removal of this member. `responder` gets the result from the Raft entry or from

@@ -1,3 +1,5 @@
+// peer_calls.h says what these handlers have in common. AddPeerCalls() at the end lists them.
+
 #include "member/server/peer_calls.h"
 
 #include <cstring>
@@ -126,6 +128,8 @@ void ServeVersion(Components& member, PeerCall call) {
                     .Finish()});
 }
 
+// Returns kOk if `token` belongs to a user who may change the membership. Without this check,
+// anybody who can reach the peer port could promote a learner.
 Error CheckIsAdmin(Components& member, std::string_view token) {
   if (!member.authorizer.enabled()) {
     return Error::kOk;
@@ -185,6 +189,7 @@ void ServeRenew(Components& member, PeerCall call) {
   const LeaseId id(request.id());
   const auto write = [id](const Reply& reply) -> CallResponse {
     const int64_t ttl_s = std::get<LeaseRenewResult>(reply.body).ttl_s;
+    // A TTL of 0 means that the lease does not exist, which etcd's followers expect as this status.
     if (ttl_s == 0) {
       return TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound));
     }
@@ -220,6 +225,8 @@ void ServeTimeToLive(Components& member, PeerCall call) {
                            RespondWith(std::move(call.respond), write, TimeToLiveError));
 }
 
+// As in etcd, the response follows a linearizable read. MembershipChanges relies on that, and uses
+// this route to probe whether a member works.
 void ServeDowngradeEnabled(Components& member, PeerCall call) {
   const auto write = [&member](const Reply&) -> CallResponse {
     return {kHttpOk, "text/plain",
@@ -248,12 +255,15 @@ void ServeStateHash(Components& member, PeerCall call) {
   call.respond({kHttpOk, transport::kBinaryBody, EncodeHashSummary(member.StateHashes())});
 }
 
+// Handles the request of a member with a faulty store for a copy of this one. The copy travels
+// separately, like a snapshot, and only to a member of the cluster.
 void ServeStore(Components& member, PeerCall call) {
   StoreRequest request;
   if (!wire::Parse(call.request.body, &request) ||
       !member.boot.cluster->view()->members.contains(MemberId(request.member_id()))) {
     return call.respond(Unreadable());
   }
+  // An older copy would move the requester's state backward.
   if (member.shared.applied_index.load() < request.applied_index()) {
     return call.respond(TextResponse(kHttpConflict, "this member's store is too old"));
   }
@@ -268,6 +278,8 @@ void ServeLeaseDeadlines(Components& member, PeerCall call) {
 }  // namespace
 
 void AddPeerCalls(Components& member) {
+  // The routes that give out a hash or a copy of the store need a healthy one. Otherwise a fault
+  // here could spread to a peer, or make a healthy peer look corrupt.
   using enum PeerRoutes::Needs;
   const auto add = [&member](transport::Route route, PeerRoutes::Needs needs, auto* serve) {
     member.routes.Add(route, needs,

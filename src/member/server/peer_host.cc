@@ -25,6 +25,8 @@ class PeerHost : public transport::Host {
   }
   bool Refuses(MemberId peer) const override { return member_.lineage_guard.Refuses(peer); }
 
+  // A message that is dropped on purpose yields true, because false reports a full queue. Streams
+  // that were opened before a peer's lineage was refused may still deliver its messages.
   bool OnMessage(raft::Message message) override {
     if (Refuses(message.from) || !Accept(CheckPeerMessage(message), message.from)) {
       return true;
@@ -45,6 +47,7 @@ class PeerHost : public transport::Host {
     if (c_.options.shadow && message.type == raft::MessageType::kApp) {
       RecordArrival(message);
     }
+    // A member that may have been emptied must find that out before it votes or acknowledges.
     return !member_.log_repair.Admit(message) || member_.driver.Step(std::move(message));
   }
 
@@ -99,7 +102,13 @@ class PeerHost : public transport::Host {
     const size_t quorum = membership::QuorumOf(voters.size());
     const size_t refusing =
         std::erase_if(voters, [this](MemberId id) { return removed_by_.contains(id); });
-    if (voters.size() < quorum && (refusing > 0 || c_.shared.repair.log() == LogPhase::kComplete)) {
+    // If no voter has reported the removal and no quorum is left, the member list is empty. A
+    // member that has just joined then believes the one report. A member that has lost its data
+    // does not, because the report may come from a forced peer while the real cluster still lists
+    // it.
+    const bool quorum_is_left = voters.size() >= quorum;
+    const bool is_credible = refusing > 0 || c_.shared.repair.log() == LogPhase::kComplete;
+    if (!quorum_is_left && is_credible) {
       member_.changes.OnRemovedByPeers();
       member_.housekeeper.OnRemoved();
     }
@@ -116,9 +125,11 @@ class PeerHost : public transport::Host {
   }
 
  private:
-  // Looks `peer` up in the list that the transport dials. The store's member list lacks it until the
-  // WAL has been replayed. If the first refusal were lost, this member could serve before the second,
-  // and would then take a recovery that preceded its start for a newcomer.
+  // Tells SplitGuard that `peer` has turned this member away. The peer's URLs come from the list
+  // that the transport dials, because the store's member list may lack it until the WAL is
+  // replayed. Suppose that the cluster was recovered while this member was down. If the first
+  // refusal were lost, the member could begin to serve before the second. It would then take that
+  // recovery for one that began beside a serving cluster, and would not give way to it.
   void NoticeRefusal(MemberId peer, Contact contact) {
     const transport::Members dialed = member_.PeerMembers();
     const auto found = std::ranges::find(dialed.members, peer, &transport::PeerInfo::id);
@@ -128,7 +139,9 @@ class PeerHost : public transport::Host {
   }
 
   // Adds the current time to etcd's entries, which have none. From the WAL, the time reaches the
-  // history and the backups. It changes nothing else, and etcd would ignore the field.
+  // history and the backups. It changes nothing else, and etcd would ignore the field. A shadow
+  // that is catching up adds no time, because its entries may have been written long before they
+  // arrive.
   void RecordArrival(raft::Message& append) const {
     const WallTime arrived = c_.clock.WallNow();
     const bool in_sync = c_.clock.Now() < c_.shared.in_sync_until.load();
@@ -145,6 +158,7 @@ class PeerHost : public transport::Host {
     if (checked.ok()) {
       return true;
     }
+    // The first messages are enough for a diagnosis, and a faulty peer must not flood the log.
     if (const uint64_t count = ++refused_; count <= 100 || count % 10'000 == 0) {
       MS_LOG(kWarn, "dropped a malformed Raft message")
           .Hex("from", from.value())

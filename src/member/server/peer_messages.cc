@@ -1,3 +1,6 @@
+// peer_messages.h says what these checks are for. A committed entry reaches every member and is
+// replayed at every start, so an entry that crashes a member must be stopped before the Raft log.
+
 #include "member/server/peer_messages.h"
 
 #include <algorithm>
@@ -37,11 +40,13 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
       return mvcc::DecodePut(entry.request, &put) && mvcc::CheckPut(put) == Error::kOk;
     }
     case RequestKind::kTxn: {
+      // --max-txn-ops is not enforced, because the proposer's flag may differ from this member's.
       mvcc::TxnRequest txn;
       return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxn(txn, SIZE_MAX) == Error::kOk;
     }
     case RequestKind::kAlarm: {
-      // An etcd member forwards an alarm of any type that its client names.
+      // An etcd member forwards an alarm of any type that its client names. Such a client must not
+      // raise kPrivateAlarm, which crashes etcd 3.5. Only entries from etcd have no proposer.
       etcdserverpb::AlarmRequest request;
       return wire::Parse(entry.request, &request) &&
              (entry.header.proposer != 0 ||
@@ -58,6 +63,7 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              (!request.enabled() || IsClusterVersion(request.ver()));
     }
     case RequestKind::kClusterMemberAttrSet: {
+      // etcd can panic if the attributes are missing or their member is unknown.
       membershippb::ClusterMemberAttrSetRequest request;
       return wire::Parse(entry.request, &request) && request.has_member_attributes() &&
              cluster.view()->members.contains(MemberId(request.member_id()));
@@ -74,12 +80,16 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
   }
   if (change->type != raft::ConfChangeType::kRemoveNode) {
     const auto context = membership::ChangeContextFromJson(change->context.view());
-    if (!context.ok() || context->member.id != change->node_id ||
-        (change->node_id == MemberId(0) && change->type != raft::ConfChangeType::kUpdateNode)) {
+    // Raft reads `node_id` and the member list reads the context, so the two must agree. No member
+    // has the ID 0, but a client can ask to update it, and must then hear that it does not exist.
+    const bool ids_agree = context.ok() && context->member.id == change->node_id;
+    const bool adds_member_zero =
+        change->node_id == MemberId(0) && change->type != raft::ConfChangeType::kUpdateNode;
+    if (!ids_agree || adds_member_zero) {
       return InvalidArgument("the ConfChange does not describe its member");
     }
     // Validate the peer URLs. etcd proposes a member update without validating them, and every etcd
-    // member then panics when it applies a malformed URL.
+    // member then panics when it applies a malformed URL. Only a promotion has no URLs.
     if (!context->is_promote || change->type == raft::ConfChangeType::kUpdateNode) {
       MS_RETURN_IF_ERROR(membership::ParseUrls(context->member.peer_urls).status());
     }
@@ -87,6 +97,7 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
     // parsers disagree on duplicate keys and on the capitalization of keys.
     change->context = Buffer::Copy(membership::ChangeContextToJson(*context));
   } else if (cluster.view()->IsOnlyVoter(change->node_id)) {
+    // A cluster without a voter could never commit again.
     return InvalidArgument("the ConfChange removes the only voter");
   }
   entry->data = raft::EncodeConfChange(*change);
@@ -97,6 +108,7 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
 
 Status CheckPeerMessage(const raft::Message& message) {
   const raft::EntryId snapshot = message.snapshot ? message.snapshot->meta.id() : raft::EntryId{};
+  // A term or an index near 2^64 would overflow at a later increment.
   if (std::max({message.term.value(), message.log_term.value(), message.index.value(),
                 message.commit.value(), message.reject_hint.value(), snapshot.term.value(),
                 snapshot.index.value()}) >= raft::kPeerCounterMax) {
@@ -108,6 +120,9 @@ Status CheckPeerMessage(const raft::Message& message) {
   if (message.term != Term(0) && snapshot.term > message.term) {
     return InvalidArgument("the snapshot is from a later term than its sender");
   }
+  // A follower forwards proposals and reads with at least one entry and with term 0. etcd panics if
+  // it has to forward such a message again and finds a term. The exception is a proposal with a
+  // stamp, which is never forwarded again (docs/internals/repeated-proposals.md).
   const bool forwarded =
       message.type == raft::MessageType::kProp || message.type == raft::MessageType::kReadIndex;
   const bool stamped = message.type == raft::MessageType::kProp && !message.extension.empty();
@@ -133,6 +148,7 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   // well encoded (kCanonical), so that the code below passes it on unchanged. The etcd member
   // expects a v2 result, which it would not get from a re-encoded request.
   const bool is_v2 = ReadV2Request(entry->data.view()).kind != V2Request::Kind::kNone;
+  // Only etcd 3.5 writes v2 requests, and members of later versions may be unable to apply them.
   if (is_v2 && ParseServerVersion(cluster.view()->cluster_version) > kEtcd35) {
     return InvalidArgument("the entry is a v2 request, but the cluster version is above 3.5");
   }
@@ -141,10 +157,14 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
   if (!wire::Readable(form)) {
     return InvalidArgument("the entry is not an InternalRaftRequest");
   }
+  // The protobuf parsers of Go and C++ disagree on unusual encodings, so etcd and Mainstay members
+  // could apply different requests (decision D40).
   if (form == wire::Form::kIrregular) {
     entry->data = wire::Canonicalize(EntrySchema(), entry->data.view());
   }
   DecodedEntry decoded;
+  // Every member gives its proposals an ID. A request of an unknown kind would stop the members
+  // that apply it (decision D41).
   if (!DecodeAnyEntry(entry->data.view(), &decoded) || decoded.header.id == 0) {
     return InvalidArgument("the entry has no id, or no request that this version knows");
   }

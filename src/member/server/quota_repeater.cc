@@ -1,3 +1,5 @@
+// quota_repeater.h explains why the table is repeated.
+
 #include "member/server/quota_repeater.h"
 
 #include <memory>
@@ -14,14 +16,15 @@ QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
   bool all_read = true;
   for (const MemberId id : c_.Others()) {
     const MonoTime since = c_.peers.ActiveSince(id);
-    const bool reads = c_.peers.ReportOf(id).report.has_value();
+    const bool reads = c_.peers.ReportOf(id).report.has_value();  // etcd sends no report.
     all_read = all_read && reads;
     if (since != kNever && reads) {
       readers[id] = since;
     }
   }
-  // A reader can miss a repetition if it gets a snapshot from etcd. The table is
-  // therefore also repeated when the last such member has gone, which this entry stands for.
+  // A reader can miss a repetition if it gets a snapshot from an etcd member, which has skipped
+  // that entry. So the table is also repeated once no member runs etcd any more. This extra key
+  // makes the set of readers change at that moment.
   if (all_read) {
     readers[raft::kNoMember] = MonoTime(0);
   }
@@ -30,11 +33,13 @@ QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
 
 void QuotaRepeater::Tick() {
   const std::shared_ptr<const QuotaTable> table = space_.quota_table();
+  // The table of a faulty store may be wrong. Version 0 means that no quota was ever set.
   if (round_.running() || !c_.shared.repair.store_ok() || table->version == 0) {
     return;
   }
   const Readers readers = ConnectedReaders();
-  // A table that was kept across a snapshot is in no log yet, and the sender lacks it.
+  // A member keeps its table if it installs a snapshot with an older one. The sender of that
+  // snapshot evidently lacks the table, so repeat it.
   if (const uint64_t installs = c_.shared.installs.load();
       std::exchange(installs_, installs) != installs) {
     informed_.clear();

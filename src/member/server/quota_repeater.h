@@ -1,5 +1,9 @@
-// QuotaRepeater proposes the quota table (quota_table.h) again whenever a member has connected. That
-// member may have run etcd before, and then lacks the changes of that time.
+// QuotaRepeater proposes the table of prefix quotas (member/space/quota_table.h) again whenever a
+// member has connected.
+//
+// The table travels in Raft entries that etcd skips. Suppose that C runs etcd while a quota is set,
+// and is later taken over by Mainstay. C is then past that entry, and would never enforce the
+// quota. A repetition is harmless, because a member keeps the table with the higher version.
 //
 // Threads     Tick() runs on the timer thread.
 // Errors      A failed proposal is logged and repeated.
@@ -26,7 +30,8 @@ class QuotaRepeater {
   void Tick();
 
  private:
-  // The members that read the quota table, and since when each is connected.
+  // The connected members that read the quota table, which are those that run Mainstay. The value
+  // is the start of the connection, so that a member that has restarted counts as a change.
   using Readers = std::map<MemberId, MonoTime>;
 
   Readers ConnectedReaders() const;

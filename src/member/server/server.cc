@@ -1,3 +1,6 @@
+// server.h has the invariants. Apart from Start() and Stop(), the methods mostly forward to a part
+// of Components. docs/internals/life-of-a-start.md shows where Open() and Start() are called.
+
 #include "member/server/server.h"
 
 #include <utility>
@@ -12,7 +15,8 @@ namespace mainstay::member {
 namespace {
 
 // Maximum number of passes that Stop() makes over the Raft, WAL and apply tasks to finish in-flight
-// work.
+// work. The limit only keeps a long backlog from blocking the shutdown. What remains is failed, and
+// committed entries are applied at the next startup.
 constexpr int kDrainRoundsMax = 10000;
 
 }  // namespace
@@ -40,8 +44,10 @@ void Server::Start() {
       .Hex("local-member-id", parts_->boot.self.value())
       .Str("local-server-version", kServerVersion)
       .Hex("cluster-id", Header().cluster_id.value());
+  // Open watches must end when their user loses the permission.
   parts_->boot.users->OnChange([this] { parts_->hub.OnAccessChanged(); });
-  parts_->disk_monitor.RunOnce();  // No entry may be taken before the first measurement.
+  // Raft charges each entry against the free disk space, so the first measurement must precede it.
+  parts_->disk_monitor.RunOnce();
   parts_->shared.accepting.store(true, std::memory_order_release);
   parts_->hub.Start(parts_->env.executor);
   parts_->router->Start(*parts_->peer_host, Header().cluster_id, parts_->boot.self,
@@ -69,6 +75,7 @@ void Server::Start() {
 void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
   parts_->shared.stopping.store(true);
   parts_->lease_handover.OnShutdown();
+  // `led` is read now, because the transfer clears it. Only a former leader has lease deadlines.
   parts_->changes.HandOver([this, led = parts_->boot.lessor->primary_term(),
                             done = std::move(done)](bool handed_over) mutable {
     if (!handed_over || !led || parts_->shared.leadership.leads()) {
@@ -85,11 +92,13 @@ void Server::Stop(const std::function<void()>& before_flush) {
     return;
   }
   stopped_ = true;
+  // First cut off new work from clients and peers, so that the draining below can end.
   parts_->shared.accepting.store(false, std::memory_order_release);
   const bool started = !tasks_.empty();
   if (started) {
     parts_->router->Stop();
   }
+  // Close all wakers before any task ends, because the tasks wake each other through their handles.
   for (Waker* waker :
        {&parts_->split_guard.waker(), &parts_->shared.disk_monitor, &parts_->shared.timer,
         &parts_->shared.raft, &parts_->shared.wal, &parts_->shared.apply}) {
@@ -105,6 +114,7 @@ void Server::Stop(const std::function<void()>& before_flush) {
     busy = parts_->wal_task.RunOnce() || busy;
     busy = parts_->applier.RunOnce() || busy;
   }
+  // Every request that is still open gets its one response (I3).
   parts_->leader_calls.FailAll(Error::kStopped);
   // Demote the lessor. This also unblocks any keep-alive request that is waiting for an expired
   // lease to be revoked.
@@ -127,6 +137,7 @@ void Server::Stop(const std::function<void()>& before_flush) {
   if (const Status status = parts_->boot.log->Close(); !status.ok()) {
     MS_LOG(kError, "failed to close the WAL").Error(Message(status));
   }
+  // The index is of no use to the next startup if its store is faulty or did not reach the disk.
   if (flushed.ok() && store_ok()) {
     // Save the in-memory key index to disk as the last step. Saving can be slow and only speeds up
     // the next startup, so nothing important is lost if the process is killed here.

@@ -188,7 +188,8 @@ class Server {
   bool has_leader() const;
   // Returns true if this member is a learner. Cheap enough to call for every request.
   bool is_learner() const;
-  // Returns true if this member refuses most requests, as a learner of etcd does. A shadow does not.
+  // Returns true if this member refuses most requests, as a learner of etcd does. A shadow
+  // (shadow_monitor.h) is a learner too, but does not refuse them.
   bool serves_as_learner() const { return is_learner() && !options().shadow; }
   // Returns the result of a shadow's comparisons with etcd.
   ShadowVerdict shadow_verdict() const;
@@ -202,7 +203,7 @@ class Server {
   // Returns the options with which the member runs.
   const Options& options() const;
 
-  // ---- For the libraries beside the core
+  // ---- For the libraries on top of the member, such as backups and the admin API
   //
   // Returns the member's context (member/context/context.h), through which it reaches its peers.
   const Context& context() const;

@@ -1,3 +1,5 @@
+// shadow_monitor.h has the idea and the invariants.
+
 #include "member/server/shadow_monitor.h"
 
 #include <algorithm>
@@ -21,11 +23,18 @@ using std::chrono::seconds;
 
 constexpr char kRecordFile[] = "/shadow.json";
 constexpr char kEvidenceFile[] = "/shadow-evidence.db";
+// The record is one short JSON object. The limit only guards against a damaged file.
 constexpr size_t kRecordBytesMax = 64 << 10;
+// The evidence is written in pieces, so that it needs little memory and a shutdown can interrupt
+// it.
 constexpr size_t kEvidenceChunkBytes = 1 << 20;
-// The longest delay between the commit of an entry and the time that the shadow records for it.
+// How long the shadow counts as in sync after it has begun a read barrier that succeeded. This is
+// also the longest delay between the commit of an entry and the time that the shadow records for
+// it. A barrier runs about once per second, so one slow barrier causes no gap.
 constexpr seconds kSyncLagMax(3);
+// The voter may have to read its whole database.
 constexpr seconds kVoterHashTimeout(60);
+// Saving the evidence reads the whole store, so a failure is not retried at every tick.
 constexpr seconds kSaveRetryPause(60);
 
 seconds UnixTime(const Clock& clock) {
@@ -56,6 +65,8 @@ StatusOr<ShadowVerdict> ReadRecord(FileSystem& files, const std::string& path) {
   record.set_last_equal_revision(json["last_equal_revision"].Signed());
   record.set_equal_revisions(json["equal_revisions"].Signed());
   record.set_difference(json["difference"].String());
+  // The file has no checksum. Encoding it again reveals a damaged name, which could hide a
+  // difference.
   if (!json.ok() || EncodeRecord(record) != *text) {
     return DataLoss(path + " is damaged");
   }
@@ -119,8 +130,10 @@ void ShadowMonitor::Tick(MonoTime now) {
     sync_ = ConfirmSync(now);
   }
   // A shadow that is stuck must not keep confirming an old revision.
-  if (loaded_.ok() && !differs && now < c_.shared.in_sync_until.load() && now >= next_comparison_ &&
-      !comparison_.running()) {
+  const bool in_sync = now < c_.shared.in_sync_until.load();
+  const bool verdict_is_open = loaded_.ok() && !differs;  // I2
+  const bool is_due = now >= next_comparison_ && !comparison_.running();
+  if (in_sync && verdict_is_open && is_due) {
     next_comparison_ = now + c_.options.compact_hash_check_time;
     comparison_ = Compare(now);
   }
@@ -173,6 +186,9 @@ std::vector<MemberId> ShadowMonitor::NextVoters() {
 Round ShadowMonitor::Compare(MonoTime now) {
   std::vector<KvHash> hashes = NewCompactionHashes();
   const auto period = c_.options.corrupt_check_time;
+  // Ask for a costly hash only if nothing was found equal for a whole period. That is measured on
+  // the wall clock, so that restarts do not cause more hashes. abs() covers a clock that was set
+  // back.
   if (now >= next_full_hash_ &&
       std::chrono::abs(UnixTime(c_.clock) - seconds(verdict().last_equal_time())) >= period) {
     Pending hashed = HashOwnStore(c_, host_);
@@ -194,6 +210,7 @@ Round ShadowMonitor::Compare(MonoTime now) {
       if (theirs.error == Error::kFutureRev && !responses.front().ok()) {
         next_full_hash_ = now;  // The voter was a little behind, and has computed nothing.
       }
+      // Hashes with different compact revisions cover different versions, so they prove nothing.
       if (theirs.error != Error::kOk || theirs.hash.compact_revision != own.compact_revision) {
         MS_LOG(kInfo, "a voter has no comparable hash")
             .Hex("remote-peer-id", voter.value())

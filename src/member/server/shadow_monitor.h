@@ -5,8 +5,9 @@
 // Any other hash makes an etcd member read its whole database, and delays its writes meanwhile. The
 // monitor asks for such a hash only if nothing was compared for Options::corrupt_check_time.
 //
-// Invariants  I1 At most one voter is asked at a time.
-//             I2 A difference is final. The shadow keeps following, but compares no more.
+// Invariants  I1 At most one voter is asked at a time, because a hash can delay its writes.
+//             I2 A difference is final. The shadow keeps following, but compares no more. A later
+//                compaction or snapshot could make the hashes equal again, and hide the finding.
 // Threads     Tick() runs on the timer thread. verdict() is thread-safe.
 // Errors      A comparison that fails leaves the verdict as it is, until that becomes "unknown".
 // Sources     docs/migration/shadow.md.
@@ -45,11 +46,12 @@ class ShadowMonitor {
   Round Compare(MonoTime now);
   // Returns the hashes of the compactions that are ready to be compared, oldest first.
   std::vector<KvHash> NewCompactionHashes();
-  // Returns the connected voters. The followers take turns at the front, and the leader is last.
+  // Returns the connected voters. The followers take turns at the front, and the leader is last,
+  // because a hash on the leader would delay all writes.
   std::vector<MemberId> NextVoters();
   void RecordEqual(const KvHash& own);
   void RecordDifference(const KvHash& own, const std::vector<std::string>& theirs);
-  // Writes the record, and after a difference also the evidence.
+  // Writes the record, and after a difference also the evidence, which is a snapshot of the store.
   Round Save();
   Status WriteEvidence() const;
 

@@ -23,6 +23,8 @@ constexpr int64_t kIndexPartAtStop = 64;
 // Time limit for saving the key index at shutdown. Supervisors commonly kill a process that takes
 // ten seconds to stop.
 constexpr std::chrono::seconds kShutdownCheckpointTimeMax(5);
+// The pause after a failed background job. The jobs are costly, so they are rarely retried, unless
+// disk space is short. Writes may then be waiting for the space that the job frees.
 constexpr std::chrono::minutes kBackgroundJobRetry(1);
 constexpr std::chrono::seconds kBackgroundJobRetryInShortage(2);
 // Limits the backlog of hashes that are computed at compactions for the corruption check. The
@@ -130,6 +132,7 @@ void StoreJobs::Tick(MonoTime now) {
     return;
   }
   // RocksDB keeps the compacted keys until the next checkpoint, so a checkpoint also frees space.
+  // While space is short, a much lower minimum therefore trades more writing for that space.
   const int64_t changes_min =
       c_.options.index_changes_min / (c_.shared.disk.short_of_space() ? 16 : 1);
   if (const mvcc::Store::IndexLag lag = store_.index_lag();
@@ -151,6 +154,7 @@ void StoreJobs::Tick(MonoTime now) {
   // values that the compaction is about to delete.
   const auto stored = static_cast<int64_t>(stores_.backend()->ValueLogBytes());
   const int64_t live = store_.published_record_bytes();
+  // The minimum keeps a small store from being rewritten again and again for a few bytes.
   if (stored - live >=
       std::max(c_.options.garbage_bytes_min, live / 4 * (store_.published_compacting() ? 3 : 2))) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
@@ -165,6 +169,7 @@ Status StoreJobs::CollectForSpace(Canceled& canceled) {
   Status status =
       mvcc::CollectGarbage(*stores_.backend(), /*everything=*/true, WorkControl(canceled));
   if (absl::IsResourceExhausted(status)) {
+    // A collection copies the live values before it frees anything. Ask for the ballast's space.
     c_.shared.disk.needs_ballast.store(true);
   }
   c_.shared.disk.collecting.store(false);
@@ -230,6 +235,8 @@ void StoreJobs::Hash(Responder responder) {
 }
 
 bool IsHashDue(int64_t keys, int64_t previous, int64_t revision) {
+  // Hash when the revision crosses a multiple of the period. Rounding to a power of two keeps those
+  // multiples in place while the number of keys changes.
   const auto period = static_cast<int64_t>(std::bit_floor(static_cast<uint64_t>(keys)));
   return period <= kEntriesToHashMax || revision / period != previous / period;
 }
@@ -239,6 +246,7 @@ bool IsHashDue(int64_t keys, int64_t previous, int64_t revision) {
 // later requests the missing hash, HashKv() computes a new one with a different compact revision.
 // The peer never compares hashes whose compact revisions differ.
 void StoreJobs::HashCompaction(CompactionBegun begun) {
+  // With the feature gate CompactHashCheck, every compaction is hashed, as in etcd.
   if (!c_.options.compact_hash_check &&
       !IsHashDue(begun.after.UsageOfPrefix("").keys, begun.previous, begun.revision)) {
     return;
@@ -248,6 +256,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
         .Num("compact-revision", begun.revision);
     return;
   }
+  // The generation keeps a hash of a faulty store from being saved after that store's replacement.
   const uint64_t generation = compaction_hashes_.generation();
   const int64_t entries = store_.index_lag().size;
   entries_to_hash_ += entries;
@@ -263,6 +272,7 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
               .Num("compact-revision", revision);
           return;
         }
+        // The hash covers the versions that this compaction deletes, so the deletion must wait.
         const std::shared_ptr<const void> delay = view->DelayRemoval();
         const StatusOr<mvcc::ReadView::KvHash> hash =
             std::move(*view).HashKvWith(revision, previous, WorkControl(*canceled));
@@ -285,6 +295,8 @@ void StoreJobs::HashCompaction(CompactionBegun begun) {
 
 void StoreJobs::HashKv(int64_t revision, Responder responder) {
   Run(std::move(responder), [this, revision](Canceled& canceled) {
+    // As in etcd, a hash that was computed at a compaction is reused, which saves reading the
+    // store.
     if (const auto stored = compaction_hashes_.Find(revision)) {
       Reply reply = CurrentReply(c_.shared, *stored);
       reply.revision = store_.View().revision();

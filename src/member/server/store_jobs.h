@@ -28,9 +28,10 @@
 
 namespace mainstay::member {
 
-// Returns true if a store with `keys` keys is hashed at the compaction from `previous` to `revision`.
-// A hash reads every key, so a large store takes one only after about as many revisions. All members
-// choose the same compactions.
+// Returns true if a store with `keys` keys is hashed at the compaction from `previous` to
+// `revision`. A hash reads every key and delays the compaction, so a large store takes one only
+// after about as many revisions as it has keys. The result depends only on replicated state,
+// because members can compare their hashes only if they choose the same compactions.
 bool IsHashDue(int64_t keys, int64_t previous, int64_t revision);
 
 class StoreJobs {

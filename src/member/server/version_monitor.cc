@@ -14,7 +14,10 @@ namespace {
 // kFirstPeriod applies until the cluster has a version.
 constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
+// Shorter than kPeriod, so that a silent member does not delay the next poll.
 constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3);
+// A result that is older is discarded, because a member may have been replaced by an older version
+// since. Every poll ends well within this time.
 constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
 // A new cluster waits up to this many polls for all members to report their versions, because
 // members start one after another. After that it falls back to the lowest supported cluster
@@ -38,6 +41,7 @@ Round VersionMonitor::Poll(MonoTime now) {
           .Hex("remote-member-id", one.member.value())
           .Error(one.result.ok() ? "the response has no version" : Message(one.result.status()));
     }
+    // One unknown version makes the lowest unknown, because that member may run the oldest one.
     lowest = version && lowest ? std::min(lowest, version) : std::nullopt;
   }
   polled_ = {now, lowest};
@@ -56,6 +60,8 @@ void VersionMonitor::Observe(const membership::View& cluster) {
 // --raise-cluster-version is set. Keeping the old version lets a cluster that was migrated from an
 // older etcd roll back to that etcd (decision D57).
 Version VersionMonitor::HoldBack(Version current, Version possible) {
+  // Returning to the version from before a canceled downgrade is no raise. Nor is leaving a version
+  // below 3.5, which is only the placeholder of a new cluster.
   const Version found = std::max(current, before_downgrade_);
   if (c_.options.raise_cluster_version || current < kEtcd35 || possible <= found) {
     return possible;
