@@ -139,6 +139,7 @@ nav:
       - architecture.md
       - internals/source-layout.md
       - internals/life-of-a-put.md
+      - internals/life-of-a-start.md
       - internals/request-flows.md
       - internals/threads.md
       - internals/inline-execution.md
