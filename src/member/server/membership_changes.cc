@@ -157,13 +157,18 @@ void MembershipChanges::Update(const MemberChange& change, Responder responder) 
 // A promotion is always checked. etcd forwards it to the leader, because only the leader knows
 // whether the learner is in sync. Mainstay instead probes the learner directly, so any member can
 // decide. This also works for clients that authenticate with a certificate and so lack the auth
-// token that forwarding needs. Removing a learner changes no quorum, and is not checked.
+// token that forwarding needs.
+//
+// The removal of a learner changes no quorum, so it is checked only if a voter needs that learner
+// as its relay.
 bool MembershipChanges::NeedsCheck(const MemberChange& change) const {
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   const membership::Member* const member = cluster->Find(change.id);
   const bool removes_learner =
       change.kind == Kind::kRemove && member != nullptr && member->is_learner;
-  return change.kind == Kind::kPromote || (c_.options.strict_reconfig_check && !removes_learner);
+  const auto needs_it = [&](MemberId id) { return RemovesRelayOf(c_, change, id); };
+  const bool can_cost_quorum = !removes_learner || std::ranges::any_of(cluster->Voters(), needs_it);
+  return change.kind == Kind::kPromote || (c_.options.strict_reconfig_check && can_cost_quorum);
 }
 
 Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder responder) {
