@@ -372,11 +372,15 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   }
   const std::string_view to = stream.head().headers.Get("x-raft-to");
   if (to != HexId(identity.self.value())) {
-    MS_LOG(kWarn, "ignored streaming request; ID mismatch")
-        .Hex("cluster-id", identity.cluster.value())
-        .Hex("local-member-id", identity.self.value())
-        .Str("remote-peer-id-header", to)
-        .Hex("remote-peer-id-from", from.value());
+    // An etcd member that replays its WAL passes through old member lists. It then dials a removed
+    // member at the address that this member has taken over, which is no cause for a warning.
+    if (!links_->IsRemoved(ParseMemberId(to))) {
+      MS_LOG(kWarn, "ignored streaming request; ID mismatch")
+          .Hex("cluster-id", identity.cluster.value())
+          .Hex("local-member-id", identity.self.value())
+          .Str("remote-peer-id-header", to)
+          .Hex("remote-peer-id-from", from.value());
+    }
     return refuse(kHttpPreconditionFailed, "to field mismatch");
   }
   return link->Attach(name == "message" ? StreamType::kMessage : StreamType::kMsgAppV2, stream);

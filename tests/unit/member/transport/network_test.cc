@@ -304,6 +304,27 @@ TEST(NetworkTest, CallsGetAResponseOrAnError) {
   EXPECT_TRUE(absl::IsInvalidArgument(CallUrl("ftp://x", {}, {}, seconds(20)).status()));
 }
 
+TEST(NetworkTest, AStreamForARemovedMemberIsRefusedWithoutAWarning) {
+  Node a(1), b(2);
+  Members members = Of({&a, &b});
+  members.removed = {MemberId(0x33)};
+  a.network->Start(*a.host, kCluster, a.id, members);
+  const auto warns_of_stream_to = [&](std::string_view id) {
+    ::testing::internal::CaptureStderr();
+    const std::string response = RawExchange(
+        a.port(), fmt::format("GET /raft/stream/message/2 HTTP/1.1\r\nHost: x\r\n"
+                              "Connection: close\r\nX-Server-Version: 3.6.0\r\n"
+                              "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: abc\r\n"
+                              "X-Raft-To: {}\r\n\r\n",
+                              id));
+    const std::string log = ::testing::internal::GetCapturedStderr();
+    EXPECT_TRUE(response.ends_with("to field mismatch\n")) << response;
+    return log.find("ID mismatch") != std::string::npos;
+  };
+  EXPECT_FALSE(warns_of_stream_to("33"));
+  EXPECT_TRUE(warns_of_stream_to("44"));
+}
+
 // The HTTP status codes and error texts must be exactly those of etcd, because etcd peers act on
 // them. See docs/internals/peer-protocol.md.
 TEST(NetworkTest, ErrorResponsesMatchEtcd) {
