@@ -47,6 +47,22 @@ class ConcurrentChangesTest : public ::testing::TestWithParam<int> {
     cluster_->world.RunFor(seconds(11));
     return accepted_.size();
   }
+  // Replaces the member at `place` by a running learner. These must be the first two requests.
+  void ReplaceByLearner(int place) {
+    Kill(place);
+    Request(0, {.kind = ChangeKind::kRemove, .id = At(place).id()});
+    ASSERT_EQ(Accepted(), 1U);
+    const std::string url = "http://10.0.0." + std::to_string(At(place).number() + 1) + ":2380";
+    Request(0, {.peer_urls = {url}, .is_learner = true});
+    ASSERT_EQ(Accepted(), 2U);
+    member::JoinedCluster joined{At(0).cluster_id(), accepted_.back().changed, {}};
+    for (const auto& [id, member] : accepted_.back().members->members) {
+      joined.members.push_back({id, member.peer_urls});
+    }
+    At(place).Replace(std::move(joined));
+    ASSERT_TRUE(At(place).Start().ok());
+    cluster_->world.RunFor(seconds(10));
+  }
 
   std::unique_ptr<Cluster> cluster_;
   int leader_ = 0;
@@ -83,24 +99,22 @@ TEST_P(ConcurrentChangesTest, ARelayThatTheQuorumNeedsIsNotRemoved) {
   EXPECT_EQ(Accepted(), 1U);
 }
 
+TEST_P(ConcurrentChangesTest, ALearnerThatTheQuorumNeedsAsARelayIsNotRemoved) {
+  Start(3);
+  ASSERT_NO_FATAL_FAILURE(ReplaceByLearner(2));
+  cluster_->network.Cut(At(0).number(), At(1).number());
+  cluster_->network.Cut(At(1).number(), At(0).number());
+  cluster_->world.RunFor(seconds(20));
+  Request(1, {.kind = ChangeKind::kRemove, .id = At(2).id()});
+  EXPECT_EQ(Accepted(), 2U);
+  EXPECT_NE(cluster_->Leader(), -1);
+}
+
 TEST_P(ConcurrentChangesTest, PromotionAdditionAndRemovalsKeepTheQuorum) {
   Start(5);
-  Kill(4);
-  Request(0, {.kind = ChangeKind::kRemove, .id = At(4).id()});
-  ASSERT_EQ(Accepted(), 1U);
-  Request(0, {.peer_urls = {"http://10.0.0." + std::to_string(At(4).number() + 1) + ":2380"},
-              .is_learner = true});
-  ASSERT_EQ(Accepted(), 2U);
-  const MemberId learner = accepted_.back().changed;
-  member::JoinedCluster joined{At(0).cluster_id(), learner, {}};
-  for (const auto& [id, member] : accepted_.back().members->members) {
-    joined.members.push_back({id, member.peer_urls});
-  }
-  At(4).Replace(std::move(joined));
-  ASSERT_TRUE(At(4).Start().ok());
-  cluster_->world.RunFor(seconds(10));
+  ASSERT_NO_FATAL_FAILURE(ReplaceByLearner(4));
   Kill(3);
-  Request(1, {.kind = ChangeKind::kPromote, .id = learner});
+  Request(1, {.kind = ChangeKind::kPromote, .id = At(4).id()});
   Request(0, {.peer_urls = {"http://10.0.1.1:2380"}});
   for (const int place : {1, 2}) {
     Request(place, {.kind = ChangeKind::kRemove, .id = At(place).id()});
