@@ -1,3 +1,4 @@
+// health.h explains the idea and the invariants.
 #include "member/control/health.h"
 
 #include <algorithm>
@@ -12,20 +13,27 @@ namespace {
 constexpr int kHungRequestTimeouts = 3;
 
 // The following times are in election timeouts.
-// Installing a snapshot may wait this long for other threads.
+// Installing a snapshot may wait this long for other threads. The applier uses no processor time
+// meanwhile, and would otherwise look stalled, and soon hung.
 constexpr int kInstallGrace = 60;
-// A stall often returns. For this long after one, a short delay is taken as its return.
+// A stall often returns. For this long after one, a short delay is taken as its return, so that
+// clients do not wait for the full threshold again.
 constexpr int kWaryFor = 10;
-// Each recurrence of a lasting stall adds kProbationStep of probation, up to kProbationMax. That
-// keeps clients from returning to a member between its stalls.
+// If a disk hangs every few seconds, clients would return between the stalls and be caught by each
+// of them. So after a lasting stall has recurred, the member stays suspect for a "probation". Each
+// recurrence adds kProbationStep, up to kProbationMax. Longer times protect clients from rarer
+// stalls, but keep them away from a member that has recovered.
 constexpr int kProbationStep = 10, kProbationMax = 30;
-constexpr int kStallMemory = 45;  // The stalls are forgotten after this long without one.
+// The stalls are forgotten after this long without one. It exceeds kProbationMax, so that a stall
+// soon after the longest probation still counts as a recurrence.
+constexpr int kStallMemory = 45;
 
 Span StallIfAtLeast(Span threshold, Span wait) {
   return wait >= threshold ? wait : Span(0);
 }
 
-// Counts the lasting stalls, and returns true while they have recurred.
+// Counts the lasting stalls, and returns true during a probation. `lasting` is true if a lasting
+// stall is going on. The first one causes no probation, because a single stall is no pattern.
 bool OnProbation(HealthHistory& history, const Readings& r, bool lasting) {
   if (history.lasting_stall_at < r.time - kStallMemory * r.election_timeout) {
     history.lasting_stalls = 0;
@@ -42,8 +50,7 @@ bool OnProbation(HealthHistory& history, const Readings& r, bool lasting) {
 }  // namespace
 
 HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_links_lossy) {
-  // Slow commits alone must not make every member of a cluster unready.
-  MS_CHECK(r.commit_age < r.lasting_stall);
+  MS_CHECK(r.commit_age < r.lasting_stall);  // I2
   const Span timeout = r.election_timeout;
   const Span applier = r.applier_idle - (r.installing ? kInstallGrace * timeout : Span(0));
   // While the log stands still, no write completes. The other delays let some requests through.
@@ -56,10 +63,12 @@ HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_li
   verdict.stalls = {StallIfAtLeast(timeout, r.wal_idle),
                     StallIfAtLeast(timeout * 3 / 2, replication), StallIfAtLeast(timeout, applier),
                     StallIfAtLeast(timeout, r.watches_idle)};
+  // Stalled replication does not count. A restart cannot cure it, and a cluster that has lost its
+  // quorum would keep restarting its remaining members.
   verdict.hung =
       std::max({r.wal_idle, applier, r.watches_idle}) >= kHungRequestTimeouts * r.request_timeout;
   const Span longest = std::ranges::max(verdict.stalls);
-  // Having no leader is normal at startup.
+  // Having no leader is normal at startup, and says nothing about stalls to come.
   if (longest > Span(0) && r.seen_leader) {
     history.wary_until = r.time + kWaryFor * timeout;
   }
@@ -74,6 +83,7 @@ HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_li
   const bool lags_on_lossy_links = verdict.stall(Stage::kReplication) > Span(0) &&
                                    r.leader_silence <= short_delay && all_links_lossy;
 
+  // Every write needs the WAL, a commit and the applier, so a lasting stall in them blocks all.
   if (std::max({r.wal_idle, applier, log}) >= r.lasting_stall) {
     verdict.condition = Condition::kBlocked;
   } else if (longest >= r.lasting_stall || lags_on_lossy_links) {
@@ -81,8 +91,7 @@ HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_li
   } else if (longest > Span(0) || on_probation || stall_is_likely) {
     verdict.condition = Condition::kSuspect;
   }
-  // A member that stops serving must be able to name the stage that is stalled.
-  MS_CHECK(verdict.condition < Condition::kDegraded || longest > Span(0));
+  MS_CHECK(verdict.condition < Condition::kDegraded || longest > Span(0));  // I3
   return verdict;
 }
 

@@ -1,6 +1,18 @@
 // JudgeHealth() decides whether this member makes progress, and what that means for its clients.
 //
-// Invariants  I1 No stall needs a new request in order to end.
+// A member with a hung disk or without a leader still accepts connections, so its clients would
+// wait for it although other members could serve them. The member therefore watches four stages of
+// its own work. A stage is "stalled" if it has work and has not advanced for some time.
+//
+// The response grows with the evidence. A short stall makes the member "suspect". It then sends new
+// calls away, but admits a client that keeps returning, so a false alarm costs only a delay. After
+// a "lasting" stall (Options::lasting_stall()), the member also fails its readiness checks.
+//
+// Invariants  I1 No stall needs a new request in order to end. A stalled member sends requests
+//                away, so it would otherwise stay stalled forever.
+//             I2 Slow commits alone are never a lasting stall. They affect all members, which would
+//                all become unready together.
+//             I3 A member that is degraded or blocked has a stalled stage to name to the operator.
 // Sources     docs/internals/health.md, and decision D153.
 #pragma once
 
@@ -37,8 +49,8 @@ struct HealthVerdict {
 
 // What JudgeHealth() remembers of earlier stalls. The times are values of Readings::time.
 struct HealthHistory {
-  Span wary_until{0};  // Until then, even a short delay makes the member suspect.
-  int lasting_stalls = 0;
+  Span wary_until{0};                   // Until then, even a short delay makes the member suspect.
+  int lasting_stalls = 0;               // The number of recent lasting stalls.
   Span lasting_stall_at = Span::min();  // The last tick of the last lasting stall.
 };
 

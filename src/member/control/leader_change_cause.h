@@ -8,8 +8,12 @@
 
 namespace mainstay::member {
 
-// A later value is a more direct observation than an earlier one. Members send these numbers to each
-// other. The causes that kLeaderChangeCauses gives a label are decided in placement.cc.
+// A later value is a more direct observation than an earlier one, and wins if members disagree. For
+// example, a follower sees only that heartbeats have stopped (kNoHeartbeat), while the leader knows
+// that it has lost its quorum (kLostQuorum).
+//
+// Members send these numbers to each other, so they must not change. The causes that have a label
+// in kLeaderChangeCauses are decided in placement.cc.
 enum class LeaderChangeCause : uint8_t {
   kUnknown,
   kStartup,

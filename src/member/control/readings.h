@@ -27,7 +27,8 @@ struct PathStatus {
   MemberId via{};      // The member that relays the messages, or 0 for the direct link.
   // True if the messages are relayed, or if POST requests have replaced a stream for some time.
   bool bypassed = false;
-  // True if even one message from the peer was late just now. That alone is no fault.
+  // True if even one message from the peer was late just now. That alone is no fault, but it is the
+  // only sign of loss on a link that carries few messages.
   bool unsteady = false;
   // True if the members' own traffic has just filled some link, or if either end of this path has
   // just been short of processor time. Late messages then prove no fault of the network.
@@ -37,7 +38,9 @@ struct PathStatus {
 
 // What a member knows about another member.
 struct PeerReading {
-  // Returns the fitness that the peer has last reported. Without a report, nothing speaks for it.
+  // Returns the fitness that the peer has last reported. A peer without a report, such as an etcd
+  // member, is not unfit. It also has no clean quorum and no known round trip, so it never counts
+  // as having better links than this member.
   Fitness fitness() const { return latest.report ? latest.report->fitness : Fitness(); }
 
   MemberId id{};
@@ -49,7 +52,7 @@ struct PeerReading {
   // ---- Only a leader measures these fields.
   bool recently_active = false;  // The peer has responded to Raft within an election timeout.
   bool needs_snapshot = false;
-  Index match{};          // The end of the peer's log.
+  Index match{};          // The last entry that the peer is known to have.
   Span silence = kNever;  // The time since its last heartbeat response.
   Span match_still{0};    // For how long `match` has stood still before the end of the log.
   Span lag{0};            // For how long it has been catching up with one committed entry.
@@ -67,6 +70,7 @@ struct Readings {
     return static_cast<size_t>(std::ranges::count(peers, true, &PeerReading::voter) + 1) / 2 + 1;
   }
 
+  // Returns true if the path to any voter is congested. See PathStatus::congested.
   bool congested() const {
     return std::ranges::any_of(
         peers, [](const PeerReading& peer) { return peer.voter && peer.path.congested; });
@@ -92,9 +96,11 @@ struct Readings {
   // ---- Replication
   Span leader_silence{0};  // For how long this member has heard no leader.
   Span commit_still{0};    // For how long the commit index has stood still before a known entry.
-  // For how long the oldest uncommitted entry has been known. It stays below `lasting_stall`.
+  // For how long the oldest uncommitted entry has been known. It stays below `lasting_stall`,
+  // because slow commits affect all members, and must not make all of them stop serving.
   Span commit_age{0};
-  // For how long `commit` has been behind the leader's. It is 0 or at least `lasting_stall`.
+  // For how long `commit` has been far behind the leader's. Every follower is a little behind, so
+  // this is 0 until `commit` is below what the leader had committed `lasting_stall` ago.
   Span commit_lag{0};
   // For how long writes have waited to reach the leader, and reads have waited for a read index,
   // without any of them getting through.
@@ -109,12 +115,12 @@ struct Readings {
   std::optional<WalWrite> wal_write{};  // The fastest one that has ended since the last tick.
 
   // ---- The space on the disk. See DiskPlan and DiskState for the terms.
-  bool disk_exhausted = false;
-  bool disk_short = false;
-  bool apply_waits_for_space = false;
+  bool disk_exhausted = false;          // DiskPlan::exhausted.
+  bool disk_short = false;              // DiskPlan::short_of_space().
+  bool apply_waits_for_space = false;   // DiskState::apply_wanted is set.
   std::optional<Span> rejecting_for{};  // Set while the leader's entries do not fit, by the clock.
-  int64_t unapplied_cost = 0;
-  int64_t store_bytes = 0;
+  int64_t unapplied_cost = 0;  // The cost of the entries that are in the log but not yet applied.
+  int64_t store_bytes = 0;     // The store's size in use.
 
   std::vector<PeerReading> peers{};  // All other members.
 };

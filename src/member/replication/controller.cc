@@ -1,3 +1,4 @@
+// This file carries decisions out. member/control/placement.h and health.h explain them.
 #include "member/replication/controller.h"
 
 #include <algorithm>
@@ -29,26 +30,32 @@ Controller::Controller(DriverContext& context, ReplicationHost& host, MetricRegi
 }
 
 std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime now) {
+  // Each step uses the results of those before it, and all of them see the same readings.
   const Readings& readings = sampler_.Sample(progress, now);
   const LinkRating links = RateLinks(fitness_history_, readings);
   const HealthVerdict health = JudgeHealth(health_history_, readings, links.all_lossy);
   const Fitness fitness = RateFitness(fitness_history_, readings, health, links);
   const Placement placement = PlaceLeader(state_, readings, health, links, fitness);
 
-  // As in etcd, a heartbeat has failed if two intervals have passed since the previous one.
+  // As in etcd, a heartbeat has failed if two intervals have passed since the previous one. The
+  // first tick of a leadership has no previous one.
   if (readings.led_for > readings.heartbeat && readings.tick_delay > readings.heartbeat) {
     late_heartbeats_.Add(static_cast<double>(readings.peers.size()));
   }
   c_.shared.disk.verdict.Set(JudgeDisks(readings));
   host_.OnHealth(health);
+  // The report comes after the disk verdict, on which it depends. Unlike `fitness`, the copy in
+  // `state_` includes `recently_faulty`.
   c_.peers.Tick({state_.fitness, OwnSpaceLimits(c_.options, c_.shared.disk)});
   for (const PeerReading& peer : readings.peers) {
     c_.core.ReportRelayed(peer.id, peer.path.via != raft::kNoMember);
   }
-  // A shadow that someone has promoted lets the other voters campaign first.
+  // A shadow is meant to stay a learner. If someone has promoted it, it lets the other voters
+  // campaign first. The delay outlasts their randomized timeouts together with their own delays.
   const Span campaign_delay =
       c_.options.shadow ? 3 * readings.election_timeout : placement.campaign_delay;
   c_.core.SetCampaignDelay(static_cast<int>(campaign_delay / readings.heartbeat));
+  // A new term shows that an election has begun, so the message is no longer needed.
   if (placement.repeats_abdication && abdication_.term == c_.core.term()) {
     c_.peers.Send({abdication_});
   }
@@ -75,10 +82,13 @@ void Controller::Announce(const Handover& handover, const Readings& readings) {
 }
 
 void Controller::AddCause(raft::Message& timeout_now) {
+  // The cause is at least kHandedOver. A successor takes kUnknown for a transfer from etcd, and
+  // would treat it as an operator's choice.
   MessageExtension extension;
   extension.set_handover_cause(
       static_cast<uint32_t>(std::max(state_.leaving, LeaderChangeCause::kHandedOver)));
   timeout_now.extension = wire::Serialize(extension);
+  // A leader stays in office during a transfer, so only an abdication gets here as a follower.
   if (c_.core.role() != raft::Role::kLeader) {
     abdication_ = timeout_now;
   }
@@ -89,6 +99,7 @@ void Controller::OnTimeoutNow(Term term, uint32_t cause) {
   // A later version may know more causes.
   const LeaderChangeCause known =
       cause < std::size(kLeaderChangeCauses) ? static_cast<LeaderChangeCause>(cause) : kHandedOver;
+  // Even without a cause, the message proves that the leader has handed over.
   c_.leader_log.Note(std::max(known, kHandedOver), c_.clock.Now());
   state_.OnToldToLead(known, term);
 }

@@ -45,7 +45,8 @@ class Controller {
   HealthHistory health_history_;
   FitnessHistory fitness_history_;
   PlacementState state_{c_.options.election_timeout};
-  raft::Message abdication_;  // The kTimeoutNow with which this member stepped down.
+  // The kTimeoutNow with which this member stepped down. See Placement::repeats_abdication.
+  raft::Message abdication_;
 };
 
 }  // namespace mainstay::member

@@ -5,6 +5,8 @@
 namespace mainstay::member {
 
 void LeaderLog::Note(LeaderChangeCause cause, MonoTime now) {
+  // The more direct observation wins. A follower that has seen the leader's process stop must not
+  // replace that with the missing heartbeats that follow.
   if (cause >= cause_) {
     cause_ = cause;
     noted_ = now;
@@ -20,6 +22,7 @@ void LeaderLog::OnLeaderAlive(MonoTime stale_before) {
 void LeaderLog::OnLeader(MemberId leader, Term term, WallTime time) {
   const LeaderChangeCause cause = std::exchange(cause_, LeaderChangeCause::kUnknown);
   MutexLock lock(mu_);
+  // A term has only one leader. This member has merely lost it and found it again.
   if (!changes_.empty() && changes_.back().term == term) {
     return;
   }

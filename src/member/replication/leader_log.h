@@ -1,7 +1,7 @@
 // LeaderLog remembers the last leader changes that this member has seen, and why they happened.
 //
-// Raft does not tell a member why a leadership ended. Each member records the best evidence that it has
-// seen itself. `mainstayctl status` shows the most certain reason that any member gives.
+// Raft does not tell a member why a leadership ended. Each member records the best evidence that it
+// has seen itself. `mainstayctl status` shows the most certain reason that any member gives.
 //
 // Threads     changes() is thread-safe. The other methods run on the raft thread.
 // Limits      The log keeps 10 changes in memory, and is empty after a restart.
@@ -29,7 +29,7 @@ class LeaderLog {
   // Records evidence of why the current leadership is about to end, or has just ended.
   void Note(LeaderChangeCause cause, MonoTime now);
   // Reports that a leader is known. Evidence from before `stale_before` is forgotten, because the
-  // leadership has outlasted it.
+  // leadership has outlasted it. It would otherwise be shown as the cause of a much later change.
   void OnLeaderAlive(MonoTime stale_before);
   // Records that `leader` leads in `term`. Does nothing if that term is already recorded.
   void OnLeader(MemberId leader, Term term, WallTime time);

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 
 namespace mainstay::member {
@@ -17,6 +18,8 @@ void LeaderTransfers::Submit(MemberId to, std::chrono::nanoseconds timeout, Resp
 bool LeaderTransfers::Run() {
   return inbox_.Drain([this](Transfer& transfer) {
     using enum LeaderChangeCause;
+    // A request that names its transferee counts as an operator's choice, which the successor
+    // respects (member/control/placement.cc).
     Begin(transfer, !c_.shared.repair.store_ok()     ? kStoreFaulty
                     : transfer.to == raft::kNoMember ? kHandedOver
                                                      : kRequested);
@@ -24,13 +27,17 @@ bool LeaderTransfers::Run() {
 }
 
 void LeaderTransfers::Start(const Handover& handover) {
+  // Invariants I1 and I2 of member/control/placement.h.
+  MS_CHECK(c_.core.role() == raft::Role::kLeader && handover.successor != c_.self);
   const MonoTime now = c_.clock.Now();
   fault_began_ = handover.held_up > Span(0) ? now - handover.held_up : kNever;
   if (handover.abdicates) {
+    // An abdication has no transferee from which PollHandedOver() could learn the successor.
     succession_ = {handover.successor, c_.core.term(), now, fault_began_};
     controller_.OnLeaving(handover.cause);
     return c_.core.Abdicate(handover.successor);
   }
+  // Raft abandons a transfer after one election timeout. The second is for the election.
   Transfer transfer{handover.successor, {}, now + 2 * c_.options.election_timeout};
   Begin(transfer, handover.cause);
 }
@@ -54,6 +61,7 @@ void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
   // Ask the Raft core to transfer leadership. The core abandons any transfer to a different member
   // that is still in progress.
   c_.core.TransferLeader(transfer.to);
+  // The core ignores a transferee that may not lead. Fail now instead of waiting for the deadline.
   if (c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to) {
     return c_.replies.Add(transfer.responder, Error::kBadLeaderTransferee);
   }
@@ -77,9 +85,10 @@ bool LeaderTransfers::Settle(MonoTime now) {
     const bool done = c_.shared.leadership.leader() == transfer.to;
     const bool given_up =
         c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;
-    const bool other = c_.shared.leadership.leader() != raft::kNoMember &&
-                       c_.shared.leadership.leader() != transfer.from;
-    if (!done && !given_up && !other && now < transfer.deadline) {
+    const bool has_new_leader = c_.shared.leadership.leader() != raft::kNoMember &&
+                                c_.shared.leadership.leader() != transfer.from;
+    const bool is_over = done || given_up || has_new_leader;
+    if (!is_over && now < transfer.deadline) {
       return false;
     }
     MS_LOG(kInfo, done ? "leadership transfer finished" : "leadership transfer failed")
@@ -106,6 +115,8 @@ std::optional<LeaderTransfers::Succession> LeaderTransfers::PollHandedOver() {
   }
   const Succession last = *succession_;
   succession_.reset();
+  // No client can renew a lease while there is no leader. After a long gap, the old deadlines would
+  // count that time against the leases. So the TTLs then start again, as after a leader's failure.
   const bool in_time = c_.clock.Now() - last.seen_at <= c_.options.election_timeout;
   return in_time && c_.core.leader() == last.to ? std::optional(last) : std::nullopt;
 }

@@ -36,15 +36,17 @@ class LeaderTransfers {
   // Replies to each leadership transfer request that has succeeded or failed by `now`. Returns true
   // if there were any.
   bool Settle(MonoTime now);
-  // A change of leadership from this member to a chosen successor.
+  // A change of leadership from this member to a chosen successor. This member then passes its
+  // lease deadlines on. Otherwise every lease would get its whole TTL again, and repeated handovers
+  // would keep the locks of dead clients alive.
   struct Succession {
     MemberId to;
-    Term term;  // The term in which this member led.
-    MonoTime seen_at;
+    Term term;             // The term in which this member led.
+    MonoTime seen_at;      // The last time at which this member was known to lead.
     MonoTime fault_began;  // Since when a fault may have held up lease renewals, or kNever.
   };
-  // Returns a succession, once, if the successor has just taken over in time. Covers every transfer,
-  // whoever started it. Call this method after each round of the Raft core.
+  // Returns a succession, once, if the successor has just taken over in time. Covers every
+  // transfer, whoever started it. Call this method after each round of the Raft core.
   std::optional<Succession> PollHandedOver();
   // Fails all pending transfers with `error` and rejects all later transfers.
   void FailAll(Error error);
@@ -63,7 +65,7 @@ class LeaderTransfers {
   Inbox<Transfer> inbox_{c_, 64};
   std::vector<Transfer> running_;
   std::optional<Succession> succession_;  // The latest one, until another member leads.
-  MonoTime fault_began_ = kNever;         // That of the running transfer.
+  MonoTime fault_began_ = kNever;         // Succession::fault_began for the running transfer.
 };
 
 }  // namespace mainstay::member

@@ -1,3 +1,4 @@
+// sampler.h explains the idea. member/control/readings.h defines each reading.
 #include "member/replication/sampler.h"
 
 #include <algorithm>
@@ -20,6 +21,8 @@ const Readings& Sampler::Sample(ReplicationProgress& progress, MonoTime now) {
   r_.tick_delay = std::max(now - std::exchange(sampled_at_, now) - r_.heartbeat, Span(0));
 
   const bool leads = c_.core.role() == raft::Role::kLeader;
+  // A leader's measurements belong to one leadership. The term shows a new one even if this member
+  // has lost and won an election between two ticks.
   if (std::exchange(r_.term, c_.core.term()) != c_.core.term() || !leads) {
     r_.led_for = {};
     followers_.clear();
@@ -33,7 +36,7 @@ const Readings& Sampler::Sample(ReplicationProgress& progress, MonoTime now) {
   r_.commit = c_.core.commit_index();
   SampleReplication(progress);
   SampleDisk(progress, now);
-  Refresh();
+  Refresh();  // It creates the entries of `followers_`, so the responses are noted after it.
   for (PeerReading& peer : r_.peers) {
     if (const auto found = followers_.find(peer.id);
         found != followers_.end() && progress.responded.contains(peer.id)) {
@@ -50,19 +53,23 @@ void Sampler::SampleReplication(const ReplicationProgress& progress) {
   const Span tick = r_.heartbeat;
   const Known known{std::max(progress.last, progress.leader_commit), progress.leader_commit};
   r_.leader_silence = leader_.Observe(tick, !progress.heard_leader && r_.led_for == Span(0), 0);
-  r_.commit_still = commit_.Observe(tick, r_.commit < known.own, r_.commit.value());
+  r_.commit_still = commit_.Observe(tick, r_.commit < known.last_entry, r_.commit.value());
   r_.proposals_wait =
       proposals_.Observe(tick, progress.proposals_wait, progress.proposals_committed);
   r_.reads_wait = reads_.Observe(tick, progress.reads_wait, progress.reads_confirmed);
+  // A commit index that creeps forward has no standstill, however far behind it is. So it is also
+  // compared with what was known at earlier ticks. The window is `lasting_stall` long, which keeps
+  // `commit_age` below that, as JudgeHealth() requires.
   recent_.push_back(known);
   if (std::ssize(recent_) > r_.lasting_stall / tick) {
-    const bool lags = r_.commit < recent_.front().leaders;
+    const bool lags = r_.commit < recent_.front().leader_commit;
     r_.commit_lag = lags ? std::max(r_.commit_lag + tick, r_.lasting_stall) : Span(0);
     recent_.pop_front();
   }
-  const auto oldest_unmet =
-      std::ranges::find_if(recent_, [this](const Known& then) { return r_.commit < then.own; });
-  r_.commit_age = r_.commit < known.own ? (recent_.end() - oldest_unmet - 1) * tick : Span(0);
+  const auto oldest_unmet = std::ranges::find_if(
+      recent_, [this](const Known& then) { return r_.commit < then.last_entry; });
+  r_.commit_age =
+      r_.commit < known.last_entry ? (recent_.end() - oldest_unmet - 1) * tick : Span(0);
 }
 
 void Sampler::SampleDisk(const ReplicationProgress& progress, MonoTime now) {
@@ -117,15 +124,20 @@ void Sampler::SampleFollowers() {
     }
     Follower& follower =
         followers_.try_emplace(peer->id, Follower{.moved_at = r_.time}).first->second;
+    // A follower that has the whole log is idle, and not stuck.
     if (std::exchange(follower.match, progress.match) != progress.match ||
         progress.match == status.last.index) {
       follower.moved_at = r_.time;
     }
+    // Under load, a healthy follower can be a little behind the commit index at every tick. Its lag
+    // is therefore the time that it takes to reach a fixed goal.
     if (progress.match >= follower.goal) {
       follower.goal = status.commit;
       follower.goal_set_at = r_.time;
     }
     peer->recently_active = progress.recent_active;
+    // Raft sends the snapshot only to a follower that responds, but one whose next entry is gone
+    // needs it already.
     peer->needs_snapshot =
         progress.next <= status.compacted.index ||
         std::string_view(progress.state) == raft::ProgressStateName(raft::ProgressState::kSnapshot);
@@ -137,6 +149,7 @@ void Sampler::SampleFollowers() {
 }
 
 void Sampler::OnWrite(uint64_t seq, Index last) {
+  // One write at a time is enough to judge the disk, and keeps the cost independent of the load.
   if (!timed_write_) {
     timed_write_ = {seq, last, c_.clock.Now()};
   }
@@ -153,6 +166,7 @@ void Sampler::FollowWrite(uint64_t persisted_seq) {
   }
   if (persisted_seq >= write.seq) {
     const WalWrite took{now - write.started, std::min(write.committed, now) - write.started};
+    // A disk counts as slow only if consecutive writes are, so one fast write speaks for the tick.
     if (!fastest_write_ || took.own_sync < fastest_write_->own_sync) {
       fastest_write_ = took;
     }

@@ -1,7 +1,12 @@
 // Sampler fills Readings (member/control/readings.h) at each Raft tick. It has the member's only
-// timers for the commit index and for the followers, and its only measure of the disk's speed.
+// timers for the commit index and for the followers, and its only measure of the disk's speed. All
+// decisions therefore rest on the same facts.
 //
-// Threads     The class is not thread-safe. It runs on the raft thread, and never waits for the disk.
+// The timers count ticks instead of reading the clock. If the whole process is paused for a minute,
+// it must not conclude afterward that its leader or its followers were silent for that long.
+//
+// Threads     The class is not thread-safe. It runs on the raft thread, and never waits for the
+//             disk.
 #pragma once
 
 #include <cstdint>
@@ -47,15 +52,18 @@ class Sampler {
   void FollowWrite(uint64_t persisted_seq);
 
  private:
-  // Measures for how long something is awaited while its position stays the same.
+  // Measures for how long something is awaited while its position stays the same. Neither an idle
+  // member, which awaits nothing, nor a busy one, whose position moves, has a standstill.
   struct Standstill {
+    // Counts one tick at the position `at`, and returns the length of the standstill.
     Span Observe(Span tick, bool awaited, uint64_t at);
     uint64_t position = 0;
     Span still{0};
   };
-  // The commit indexes that this member and the leader should reach, as of one tick.
+  // What this member knew at one tick. Its commit index should soon reach both values.
   struct Known {
-    Index own, leaders;
+    Index last_entry;     // The last entry that it knew to exist, in its log or the leader's.
+    Index leader_commit;  // The leader's commit index.
   };
   // The times are values of Readings::time.
   struct Follower {

@@ -1,3 +1,4 @@
+// This file publishes verdicts. member/control/health.h explains how they are reached.
 #include "member/server/health_monitor.h"
 
 #include "base/common/log.h"
@@ -5,6 +6,7 @@
 namespace mainstay::member {
 namespace {
 
+// These names are in the order of kStages.
 constexpr const char* kStageNames[] = {"wal", "replication", "applier", "reads"};
 
 }  // namespace
@@ -20,6 +22,8 @@ HealthMonitor::HealthMonitor(const Context& context, std::string wal_dir)
 }
 
 bool HealthMonitor::TrySubmit(absl::AnyInvocable<void()> work) {
+  // The job counts as queued before it is submitted, and as working before it stops being queued.
+  // There is thus no moment in which a job that hangs would be invisible.
   ++c_.shared.health.queued_reads;
   const bool taken = c_.pool.TrySubmit([this, read = std::move(work)]() mutable {
     const Activity::Scope working(c_.shared.health.reads);
@@ -53,10 +57,10 @@ void HealthMonitor::Publish(const HealthVerdict& verdict) {
   health.set_condition(verdict.condition);
   hung_ = verdict.hung;
   // Reconnecting is expensive, so clients are asked to do it at most once per election timeout.
-  if (now < next_look_) {
+  if (now < next_serving_check_) {
     return;
   }
-  next_look_ = now + c_.options.election_timeout;
+  next_serving_check_ = now + c_.options.election_timeout;
   if (std::exchange(was_serving_, serving()) && !was_serving_) {
     MS_LOG(kWarn, "this member cannot serve requests; directing its clients to other members")
         .Bool("has-leader", c_.shared.leadership.has_leader())
@@ -70,8 +74,10 @@ void HealthMonitor::Publish(const HealthVerdict& verdict) {
 }
 
 bool HealthMonitor::serving() const {
-  return !c_.shared.fatal.raised() && !c_.shared.disk.verdict.Get().full &&
-         c_.shared.repair.store_ok() && c_.shared.health.condition() < Condition::kDegraded;
+  const bool can_apply = !c_.shared.fatal.raised() && !c_.shared.disk.verdict.Get().full &&
+                         c_.shared.repair.store_ok();
+  // A suspect member still serves. Otherwise one short stall could make all members unready.
+  return can_apply && c_.shared.health.condition() < Condition::kDegraded;
 }
 
 std::string HealthMonitor::Describe(Stage stage) const {

@@ -44,7 +44,7 @@ class HealthMonitor : private WorkPool {
   std::atomic<bool> hung_{false};
 
   // ---- Used only on the raft thread
-  MonoTime next_look_{0};
+  MonoTime next_serving_check_{0};
   bool was_serving_ = true;
 };
 

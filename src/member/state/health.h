@@ -24,10 +24,13 @@ class Health {
   void set_condition(Condition value) { condition_ = value; }
   Condition condition() const { return condition_; }
 
-  // The work of the stages that use the disk.
+  // The work of the stages that use the disk. The raft thread samples it, because a thread that
+  // hangs cannot report that itself. `reads` is the work of Stage::kWatches.
   Activity wal, applier, reads;
-  std::atomic<int> queued_reads{0};  // The jobs of `reads` that no thread has begun.
-  // True while the applier installs a snapshot, for which it may wait long for other threads.
+  // The jobs of `reads` that no thread has begun. They show a stall when other jobs block the pool.
+  std::atomic<int> queued_reads{0};
+  // True while the applier installs a snapshot. It may then wait long for other threads, which must
+  // not count as a stall.
   std::atomic<bool> installing{false};
 
  private:
