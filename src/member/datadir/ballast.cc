@@ -29,7 +29,8 @@ Status FillBallast(FileSystem& files, const Options& options, const std::string&
   if (std::ranges::any_of(sizes, [full](const FileSize& listed) {
         return listed.name == kBallastName && std::cmp_less(listed.bytes, full);
       })) {
-    // The file system has allocated nothing. Write bytes that it cannot compress.
+    // The file system has not allocated the blocks, so shrinking the file would free nothing. Write
+    // random bytes instead, because a file system may compress zeros away.
     MS_RETURN_IF_ERROR(file->Truncate(size));
     std::string noise;
     for (SeededRandom random(size); size + noise.size() < full;) {
@@ -52,7 +53,9 @@ Status ShrinkBallast(FileSystem& files,
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kReadWrite));
   MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
   const auto unit = static_cast<uint64_t>(options.disk_unit());
-  // Another process may take the freed space too, so leave some for the next startup.
+  // The program that has filled the disk may take the freed space too. So each call frees at most
+  // two units. A running member leaves a quarter for its next startup, and a startup leaves at
+  // least half of what it finds for the one after it.
   const uint64_t kept =
       std::max(size - std::min(size, 2 * unit), at_startup ? size / 2 : kBallastUnits / 4 * unit);
   if (kept >= size) {

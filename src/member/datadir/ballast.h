@@ -1,5 +1,6 @@
 // The ballast is a file that only holds back disk space. When something else has filled
 // the disk, the member shrinks the file, so that it can still start, delete keys and compact.
+// Limits on the member's own writes cannot ensure that, because other programs ignore them.
 //
 // Threads     The functions block on the disk. Only one thread may use a directory's ballast.
 #pragma once
@@ -19,8 +20,8 @@ inline constexpr char kBallastName[] = "ballast";
 int64_t FreeBytesOf(FileSystem& files, const std::string& dir);
 // Brings the ballast in `dir` to its full size. Returns the file system's error.
 Status FillBallast(FileSystem& files, const Options& options, const std::string& dir);
-// Frees a part of the ballast in `dir`, if there is one. The last quarter is used only `at_startup`.
-// Returns the file system's error.
+// Frees a part of the ballast in `dir`, if there is one. The last quarter is used only
+// `at_startup`. Returns the file system's error.
 Status ShrinkBallast(FileSystem& files,
                      const Options& options,
                      const std::string& dir,

@@ -1,12 +1,15 @@
+// disk_guard.h explains the idea and the invariants.
 #include "member/replication/disk_guard.h"
 
 #include <algorithm>
 
+#include "base/common/check.h"
 #include "base/common/log.h"
 
 namespace mainstay::member {
 namespace {
 
+// The most held proposals that one round takes, so that a backlog does not delay Raft's heartbeats.
 constexpr size_t kHeldTakenMax = 2048;
 
 }  // namespace
@@ -15,7 +18,8 @@ bool DiskGuard::TryCharge(size_t bytes, int64_t kept) {
   const int64_t cost = DiskCostOf(bytes);
   const int64_t unit = c_.options.disk_unit();
   const DiskPlan plan = disk_.plan.Get();
-  // Small entries, such as lease renewals, get the last space.
+  // Small entries, such as deletes and lease renewals, get the last space. They may use what the
+  // entry budget keeps for a collection or for the applier, because they take little of it.
   const int64_t budget = cost <= unit / 16 ? plan.budget - unit : plan.entry_budget - kept;
   if (disk_.logged.load() + disk_.expanded.load() + admitted_ + cost > budget) {
     disk_.Want(cost);
@@ -30,9 +34,12 @@ bool DiskGuard::AdmitProposal(size_t bytes) {
   if (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember) {
     return false;
   }
+  // A follower only passes the proposal on, which takes no space. A leader stops taking large
+  // entries one unit before its followers do, so that equal disks can take what it has appended.
   if (c_.core.role() != raft::Role::kLeader || TryCharge(bytes, c_.options.disk_unit())) {
     return true;
   }
+  // No write of the cluster can pass a full leader, and this one may be the delete that helps.
   disk_.needs_ballast.store(true);
   return false;
 }
@@ -40,7 +47,9 @@ bool DiskGuard::AdmitProposal(size_t bytes) {
 PendingProposal DiskGuard::PopHeld() {
   PendingProposal proposal = std::move(held_.front());
   held_.pop_front();
-  held_bytes_ -= proposal.data.size() + sizeof proposal;
+  const size_t bytes = proposal.data.size() + sizeof proposal;
+  MS_CHECK_LE(bytes, held_bytes_);  // I2
+  held_bytes_ -= bytes;
   return proposal;
 }
 
@@ -55,7 +64,8 @@ std::vector<PendingProposal> DiskGuard::TakeHeld() {
 
 bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
   if (message.type == raft::MessageType::kProp && !AdmitProposal(bytes)) {
-    // Hold each entry by itself, because the whole batch may never fit.
+    // Hold each entry by itself, because the whole batch may never fit. Entries beyond the memory
+    // limit are dropped, and their clients time out.
     for (const raft::Entry& entry : message.entries) {
       if (held_bytes_ < c_.options.budgets.peer_queue_bytes) {
         held_bytes_ += entry.data.size() + sizeof(PendingProposal);
@@ -69,16 +79,21 @@ bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
     }
     return false;
   }
-  // Raft takes no entries from an earlier term.
+  // Raft takes no entries from an earlier term, so they need no space.
   return message.type != raft::MessageType::kApp || message.term < c_.shared.leadership.term() ||
          AdmitAppend(message, bytes);
 }
 
 bool DiskGuard::AdmitAppend(const raft::Message& append, size_t bytes) {
-  // The cluster serves no reads until the empty entry of a new leader is committed.
-  if ((append.entries.size() == 1 && append.entries.front().data.empty()) || TryCharge(bytes, 0)) {
+  // The empty entry of a new leader always passes. The cluster serves no linearizable reads until
+  // it is committed.
+  const bool is_empty_entry = append.entries.size() == 1 && append.entries.front().data.empty();
+  if (is_empty_entry || TryCharge(bytes, 0)) {
     return true;
   }
+  // If this member's response was lost, the leader repeats entries that are already in the log.
+  // They need no space. Rejecting them would keep the leader from ever learning that they have
+  // arrived.
   if (const size_t added = NewBytesOf(append); added == 0 || TryCharge(added, 0)) {
     return true;
   }
@@ -105,9 +120,11 @@ void DiskGuard::OnRejected(const raft::Message& append) {
   }
   rejecting_since_ = std::min(rejecting_since_, now);
   rejected_at_ = now;
-  // Save the ballast if the cluster commits without this member.
-  if (append.commit < append.entries.back().index &&
-      now - leader_commit_since_ >= c_.options.election_timeout) {
+  // If A and B commit without the full C, then C's ballast would be used up by their writes, and
+  // would be missing at C's next start. So C uses it only if the cluster seems to wait for C: the
+  // entries are uncommitted, and the leader's commit index stands still.
+  const bool is_uncommitted = append.commit < append.entries.back().index;
+  if (is_uncommitted && now - leader_commit_since_ >= c_.options.election_timeout) {
     disk_.needs_ballast.store(true);
   }
   if (warnings_.Allow(now)) {
@@ -120,7 +137,8 @@ void DiskGuard::OnRejected(const raft::Message& append) {
 
 void DiskGuard::OnLogged(std::span<const raft::Entry> entries) {
   rejecting_since_ = kNever;
-  // Replaced entries will never be applied. Their cost is settled with the entries that follow.
+  // Entries that a new leader or a snapshot replaces will never be applied. Their cost counts as
+  // applied together with the entries that follow, so that it does not stay charged forever.
   while (!unapplied_.empty() &&
          (entries.empty() || unapplied_.back().first >= entries.front().index)) {
     unapplied_.pop_back();
@@ -135,7 +153,10 @@ void DiskGuard::OnLogged(std::span<const raft::Entry> entries) {
 
 void DiskGuard::OnApplied(Index index) {
   for (; !unapplied_.empty() && unapplied_.front().first <= index; unapplied_.pop_front()) {
-    disk_.applied.store(unapplied_.front().second, std::memory_order_release);
+    // Only this thread writes the two counters, so they cannot change between the reads.
+    const int64_t applied = unapplied_.front().second;
+    MS_CHECK(disk_.applied.load() <= applied && applied <= disk_.logged.load());  // I1
+    disk_.applied.store(applied, std::memory_order_release);
   }
   if (disk_.applied.load() >= disk_.measure_at.load()) {
     disk_.measure_at.store(kUnlimitedDisk);
@@ -145,8 +166,11 @@ void DiskGuard::OnApplied(Index index) {
 
 void DiskGuard::Tick(MonoTime now) {
   const MonoTime long_ago = now - kDiskWaitMax * c_.options.election_timeout;
+  // Normally the next logged entry ends the rejection. But the rejected entries may have been lost
+  // with their leader, and an idle cluster sends no others. This member would then count as full
+  // although it lacks nothing.
   if (rejected_at_ <= long_ago && c_.core.commit_index() >= leader_commit_) {
-    rejecting_since_ = kNever;  // No leader needs the rejected entries any more.
+    rejecting_since_ = kNever;
   }
   while (!held_.empty() && held_.front().waiter.deadline <= now) {
     PopHeld();  // Its client gets a timeout.

@@ -1,8 +1,16 @@
-// DiskGuard keeps the entries of other members from filling this member's disk. It charges every
-// entry against the budgets of the DiskPlan, and rejects the messages that exceed them. To Raft, such a
-// message is lost. The leader sends it again, so the member catches up once there is space.
-// A forwarded proposal that has arrived is not sent again, so it is held until a leader can take it.
+// DiskGuard keeps the entries of other members from filling this member's disk. SpaceGate checks
+// the writes of this member's own clients, but a member with a larger disk admits writes for which
+// this one has no space. So DiskGuard charges every entry against the budgets of the DiskPlan
+// (member/control/disk_plan.h), and keeps the messages that exceed them from Raft:
 //
+//   - An append is dropped. To Raft, it is lost. The leader sends it again, so this member catches
+//     up once there is space. That works with an etcd leader too.
+//   - A forwarded proposal that has arrived is not sent again, so its client would time out. It is
+//     therefore held until a leader can take it.
+//
+// Invariants  I1 DiskState::applied never exceeds DiskState::logged, and neither ever falls. Their
+//                difference is the space that is promised to entries which are not yet applied.
+//             I2 `held_bytes_` is the memory of the held proposals.
 // Threads     The class is not thread-safe. It runs on the raft thread, and never uses the disk.
 // Limits      Held proposals take at most 64 MiB, for at most the request timeout.
 #pragma once
@@ -22,8 +30,9 @@ class DiskGuard {
  public:
   explicit DiskGuard(DriverContext& context) : c_(context), disk_(context.shared.disk) {}
 
-  // Returns true if Raft can take `message`, whose entries have `bytes`. Otherwise it may take
-  // the entries. REQUIRES: the message has entries.
+  // Returns true if Raft can take `message`, whose entries have `bytes`. Otherwise the caller must
+  // drop the message. The guard then holds a copy if it is a proposal, and TakeHeld() returns that
+  // later. REQUIRES: the message has entries.
   bool Admit(raft::Message& message, size_t bytes);
   // Admits and returns the oldest held proposals that Raft can take now.
   std::vector<PendingProposal> TakeHeld();
@@ -51,13 +60,15 @@ class DiskGuard {
 
   DriverContext& c_;
   DiskState& disk_;
-  int64_t admitted_ = 0;  // The cost of the messages of this round.
+  // The cost of the messages of this round. They are not in DiskState::logged yet, and would
+  // otherwise each be promised the same space.
+  int64_t admitted_ = 0;
   // The last index of each batch that is not applied yet, and DiskState::logged after that batch.
   std::deque<std::pair<Index, int64_t>> unapplied_;
   std::deque<PendingProposal> held_;
   size_t held_bytes_ = 0;
   MonoTime rejecting_since_ = kNever;
-  MonoTime rejected_at_{0};
+  MonoTime rejected_at_{0};  // The time of the last rejected append.
   // The commit index of the last rejected append, and since when such appends have carried it.
   Index leader_commit_;
   MonoTime leader_commit_since_{0};

@@ -1,3 +1,4 @@
+// This file measures and acts. member/control/disk_plan.h explains the decisions and the terms.
 #include "member/server/disk_monitor.h"
 
 #include <algorithm>
@@ -14,7 +15,10 @@
 namespace mainstay::member {
 namespace {
 
+// A measurement lists all files, which costs processor time. In a shortage, it is frequent anyway,
+// because waiting writes can use freed space only after the next measurement.
 constexpr std::chrono::milliseconds kMeasureInterval{1000}, kMeasureIntervalInShortage{50};
+// Even an idle member lists its files this often, in case MayKeepReadings() has missed a change.
 constexpr std::chrono::seconds kIdleReadingAgeMax{10};
 
 }  // namespace
@@ -44,10 +48,13 @@ bool DiskMonitor::RunOnce() {
     next_ = kNever;
     return false;
   }
+  // The raft thread resets `measure_at` to ask for an early measurement.
   if (c_.clock.Now() < next_ && disk_.measure_at.load() != kUnlimitedDisk) {
     return false;
   }
-  // The ballast comes first, because a write that waits for space may hold a lock of the store.
+  // The ballast comes first. A write that waits for space may hold a lock of the store, for which
+  // the measurement would wait too. On request, the ballast makes room for the waiting write and
+  // for a small garbage collection. Otherwise it shrinks only if the disk has next to no space.
   const int64_t needed = disk_.needs_ballast.exchange(false)
                              ? kGarbageUnitsMin * readings_.unit + disk_.wanted.load()
                              : readings_.unit / 2;
@@ -58,6 +65,8 @@ bool DiskMonitor::RunOnce() {
   }
   WarnIfFailed(Measure(c_.clock.Now()));
   if (disk_.short_of_space() || disk_.collecting.load()) {
+    // The timer thread releases the WAL and starts collections. It must not wait for its next
+    // round.
     c_.shared.wal_grew.store(true);
     c_.shared.timer.Wake();
   }
@@ -99,11 +108,13 @@ Status DiskMonitor::ReadDisks() {
   r.collecting = disk_.collecting.load();
   r.apply_wanted = disk_.apply_wanted.load();
   r.wanted = disk_.wanted.exchange(0);
-  // Read these before the free space, so that no write is missing from both.
+  // Read these before the free space. A write in between then counts twice, which is safe. In the
+  // other order, it would be missing from both, and the budgets would be too high.
   r.applied = disk_.applied.load();
   r.expanded = disk_.expanded.load();
   r.unflushed = static_cast<int64_t>(backend->unflushed_bytes());
-  // List the files twice, so that the space of a new or a deleted file does not also count as free.
+  // List the files before and after reading the free space, and count the smaller size. A file that
+  // is created or deleted in between would otherwise count both as a file and as free space.
   const StatusOr<DiskFiles> before = ListFiles();
   r.free = FreeBytesOf(c_.files, c_.member_dir);
   r.wal_free = FreeBytesOf(c_.files, wal_dir_);
@@ -113,6 +124,7 @@ Status DiskMonitor::ReadDisks() {
   if (r.listed) {
     const int64_t wal = std::min(before->wal, after->wal);
     r.wal_capacity = r.wal_free + wal;
+    // Deleted files that a snapshot keeps open are not listed, but their space will come back.
     r.capacity = r.free + std::min(before->store(), after->store()) + after->ballast +
                  static_cast<int64_t>(backend->PinnedBytes()) + (r.one_disk ? wal : 0);
   }
@@ -133,14 +145,24 @@ Status DiskMonitor::ReadDisks() {
 
 bool DiskMonitor::MayKeepReadings(MonoTime now) const {
   const DiskReadings& r = readings_;
-  const auto steady = [&](const std::string& dir, int64_t before) {
+  const bool is_usable = now < readings_expire_ && r.listed;
+  const bool has_applied = r.applied != disk_.applied.load();
+  const bool write_waits = r.wanted + r.apply_wanted + disk_.wanted + disk_.apply_wanted > 0;
+  if (!is_usable || has_applied || write_waits) {
+    return false;
+  }
+  // In these states, the member's files change even without writes.
+  if (disk_.short_of_space() || history_.awaits_collection || snapshots_.busy()) {
+    return false;
+  }
+  // Other programs may fill the disk, so the free space is read each time. That is cheap. A change
+  // of less than 1% does not matter far from a shortage.
+  const auto is_ample_and_unchanged = [&](const std::string& dir, int64_t before) {
     return before > kShortageEndUnits * r.unit &&
            std::abs(FreeBytesOf(c_.files, dir) - before) < before / 100;
   };
-  const bool wanted = r.wanted + r.apply_wanted + disk_.wanted + disk_.apply_wanted > 0;
-  return now < readings_expire_ && r.listed && r.applied == disk_.applied.load() && !wanted &&
-         !disk_.short_of_space() && !history_.awaits_collection && !snapshots_.busy() &&
-         steady(c_.member_dir, r.free) && steady(wal_dir_, r.wal_free);
+  return is_ample_and_unchanged(c_.member_dir, r.free) &&
+         is_ample_and_unchanged(wal_dir_, r.wal_free);
 }
 
 Status DiskMonitor::Measure(MonoTime now) {
@@ -153,6 +175,7 @@ Status DiskMonitor::Measure(MonoTime now) {
   }
   Status listed;
   if (!MayKeepReadings(now)) {
+    // Spare inodes are to a disk without inodes what the ballast is to one without space.
     c_.files.HoldInodes(c_.member_dir);
     c_.files.HoldInodes(wal_dir_);
     listed = ReadDisks();
@@ -168,7 +191,7 @@ Status DiskMonitor::Measure(MonoTime now) {
         .Num("data-dir-free-bytes", readings_.free)
         .Num("wal-dir-free-bytes", readings_.wal_free);
   }
-  MS_RETURN_IF_ERROR(listed);
+  MS_RETURN_IF_ERROR(listed);  // Only now, because writes need new budgets even after this error.
   if (plan.starts_collection) {
     disk_.collecting = true;
   }
@@ -181,11 +204,15 @@ Status DiskMonitor::Measure(MonoTime now) {
   return ShrinkReplacedStore(plan);
 }
 
+// A replaced store is kept for the operator to examine, but it lowers the disk limit. Without this
+// step, a member could stay full for good after a repair.
 Status DiskMonitor::ShrinkReplacedStore(const DiskPlan& plan) {
   if (!c_.shared.repair.store_ok() ||
       !Fill{readings_.store_bytes, plan.current_disk_limit}.almost_full()) {
     return absl::OkStatus();
   }
+  // The goal comes on top of a fixed reserve. Each measurement thus frees a little more, until the
+  // store is no longer almost full.
   const ShrinkGoal goal{.free_bytes = static_cast<uint64_t>(readings_.free)};
   return ShrinkFaultyStore(c_.files, c_.member_dir, stores_.dir(), goal).status();
 }

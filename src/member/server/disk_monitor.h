@@ -2,8 +2,9 @@
 // (member/control/disk_plan.h). It also requests garbage collections, and keeps the ballast.
 //
 // Threads     The task has its own thread, so that a hung disk delays nothing else.
-// Errors      A disk whose free space is unknown counts as unlimited.
-// Sources     docs/operations/disk-space.md, and decision D148.
+// Errors      A disk whose free space is unknown counts as unlimited, so that a file system which
+//             cannot report it does not stop all writes.
+// Sources     docs/internals/disk-plan.md, and decision D148.
 #pragma once
 
 #include <chrono>
@@ -36,7 +37,8 @@ class DiskMonitor : public Task {
   StatusOr<DiskFiles> ListFiles() const;
   // Fills `readings_`. Returns an error if the files cannot be listed.
   Status ReadDisks();
-  // Returns true if `readings_` is still good enough. That saves an idle member the listing of files.
+  // Returns true if `readings_` is still good enough. That saves an idle member the listing of
+  // files.
   bool MayKeepReadings(MonoTime now) const;
   // Publishes a new plan, and takes its actions.
   Status Measure(MonoTime now);

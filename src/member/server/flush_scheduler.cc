@@ -1,26 +1,32 @@
+// flush_scheduler.h explains the idea and the invariant.
 #include "member/server/flush_scheduler.h"
 
 #include <algorithm>
 #include <memory>
 #include <utility>
 
+#include "base/common/check.h"
+
 namespace mainstay::member {
 namespace {
 
 // The store is flushed when it has kUnflushedBytesMax unflushed bytes, or when it has had unflushed
-// changes for kUnflushedTimeMax.
+// changes for kUnflushedTimeMax. Both bound what a restart must replay. Lower values would make
+// RocksDB write and merge more small tables.
 constexpr uint64_t kUnflushedBytesMax = 64 << 20;
 constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // If startup replays more than this many entries, the store is flushed right after the replay.
 // Otherwise a member in a crash loop would replay a longer WAL at every start.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
-// A large store keeps this fraction of its size in the WAL, whatever --max-wals says. Its restarts and
-// snapshot transfers are slow, so a follower can fall far behind.
+// A large store keeps this fraction of its size in the WAL, whatever --max-wals says. Its restarts
+// and snapshot transfers are slow, so a follower can fall far behind.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
+// A limit in bytes is only as exact as the samples are dense. In a shortage, the WAL's segments are
+// short and every megabyte counts.
 constexpr uint64_t kSamplesPerSegment = 8, kSamplesPerSegmentInShortage = 64;
 // Upper limit on the value of --max-wals in CatchUpBytesMax(). Also used if the flag is 0
-// (unlimited).
+// (unlimited). It bounds the number of samples.
 constexpr uint64_t kSegmentsMax = 1024;
 
 uint64_t LargeStoreWalBytes(int64_t store_bytes) {
@@ -43,6 +49,7 @@ FlushScheduler::FlushScheduler(const Context& context,
       flush_requested_(log.applied),
       flush_at_(c_.clock.Now()),
       samples_{{log.compacted.index, 0}} {
+  // Startup leaves the contents of some entries on disk only if there is a lot to replay.
   const uint64_t unloaded = std::max(log.unloaded_to, log.applied) - log.applied;
   if (!log.entries.empty() &&
       (unloaded > 0 || log.entries.back().index > log.applied + kReplayedUnflushedMax)) {
@@ -62,6 +69,8 @@ FlushScheduler::FlushScheduler(const Context& context,
 void FlushScheduler::Tick(MonoTime now) {
   const Index last = Index(c_.shared.wal_last_index.load());
   Sample({last, recovered_bytes_ + c_.shared.wal_bytes.load()});
+  // In a shortage, Tick() runs many times a second. A cleanup can sync the disk, so only one a
+  // second is forced. It includes a flush only if there is no space to keep any WAL for followers.
   const bool forced = c_.shared.disk.short_of_space() && now >= next_cleanup_;
   next_cleanup_ = forced ? now + std::chrono::seconds(1) : next_cleanup_;
   MaybeFlush(now, forced && CatchUpBytesMax() == 0);
@@ -110,7 +119,8 @@ uint64_t FlushScheduler::CatchUpBytesMax() const {
                   static_cast<uint64_t>(c_.shared.disk.plan.Get().catch_up_bytes_max));
 }
 
-// Returns the maximum number of WAL bytes to retain for an absent follower, whatever --max-wals says.
+// Returns the maximum number of WAL bytes to retain for an absent follower, whatever --max-wals
+// says. A lowered --snapshot-catchup-entries asks for earlier snapshots, so the result is then 0.
 uint64_t FlushScheduler::AwaitedBytesMax() const {
   return c_.options.snapshot_catchup_entries < kDefaultCatchUpEntries
              ? 0
@@ -129,15 +139,21 @@ void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
   if (replayed) {
     long_replay_end_.reset();
   }
-  // Each flush adds a table file, which RocksDB may have no space to merge.
-  const bool frees_space = (c_.shared.disk.plan.Get().has_old_wal && released_ >= flushed) ||
-                           std::cmp_greater(backend->unflushed_bytes(), c_.options.disk_unit() / 4);
+  // Each flush adds a table file, which RocksDB may have no space to merge. So a shortage forces a
+  // flush only if an old WAL segment waits for nothing else, or if enough is unflushed to matter
+  // for the disk plan's budgets.
+  const bool holds_old_wal = c_.shared.disk.plan.Get().has_old_wal && released_ >= flushed;
+  const bool frees_space =
+      holds_old_wal || std::cmp_greater(backend->unflushed_bytes(), c_.options.disk_unit() / 4);
   // Flush if the store has many unflushed bytes, or if the WAL has grown by a whole segment since
   // the last flush. The second test is needed because rejected and no-op requests fill the WAL
   // without writing to the store, and the WAL cannot shrink without a flush.
-  const bool much = (forced && frees_space) || backend->unflushed_bytes() >= kUnflushedBytesMax ||
-                    IndexBefore(c_.options.wal_segment_bytes) > flushed;
-  if ((much && flush_requested_ <= flushed) || replayed || now - flush_at_ >= kUnflushedTimeMax) {
+  const bool has_grown = backend->unflushed_bytes() >= kUnflushedBytesMax ||
+                         IndexBefore(c_.options.wal_segment_bytes) > flushed;
+  // These conditions last until the flush has finished, and must not request one at every tick.
+  const bool is_flushing = flush_requested_ > flushed;
+  const bool due_by_size = !is_flushing && (has_grown || (forced && frees_space));
+  if (due_by_size || replayed || now - flush_at_ >= kUnflushedTimeMax) {
     flush_at_ = now;
     flush_requested_ = applied;
     backend->RequestFlush();
@@ -153,7 +169,8 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
   const Index flushed = stores_.backend()->flushed_applied_index();
   // Keep the entries whose effects the store has not flushed to disk, because a restart must replay
   // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
-  // because the follower will need them next.
+  // because the follower will need them next. Also keep what an absent or slow follower needs (see
+  // DiskVerdict). On a critically full disk, this member's own survival comes before all followers.
   const DiskState& disk = c_.shared.disk;
   const uint64_t awaited_bytes = AwaitedBytesMax();
   const Index awaited =
@@ -163,12 +180,14 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
                                ? flushed
                                : std::min({flushed, awaited, host_.HoldFrom().value_or(flushed),
                                            disk.verdict.Get().followers_index});
+  // The entries below `by_bytes` exceed the limit in bytes, and must go now.
   const Index by_bytes =
       CatchUpBytesMax() == 0 ? releasable : std::min(releasable, IndexBefore(CatchUpBytesMax()));
-  const bool due = forced || flushed >= snapshot_record_index_ + options.snapshot_count ||
-                   by_bytes > released_ ||
-                   bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
-  if (!due) {
+  // A release can cost a sync of the WAL, so it waits until there is something to gain.
+  const bool many_entries = flushed >= snapshot_record_index_ + options.snapshot_count;
+  const bool many_bytes =
+      by_bytes > released_ || bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
+  if (!forced && !many_entries && !many_bytes) {
     return;
   }
   WalItem item;
@@ -181,11 +200,13 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
     }
     item.must_sync = true;
   }
+  // As in etcd, the last --snapshot-catchup-entries stay, unless they exceed the limit in bytes.
   Index by_count = flushed - std::min(flushed.value(), options.snapshot_catchup_entries);
   if (const uint64_t bytes_min = CatchUpBytesMin(); bytes_min > 0) {
     by_count = std::min(by_count, IndexBefore(bytes_min));
   }
   item.release_below = std::max(by_bytes, std::min(releasable, by_count));
+  MS_CHECK(item.release_below <= flushed);  // I1
   host_.CompactLog(item.release_below);
   snapshot_record_index_ = std::max(snapshot_record_index_, flushed);
   released_ = item.release_below;

@@ -3,6 +3,9 @@
 // own, so a restart replays every WAL entry after the last flush. An entry can therefore be
 // released only after a flush has covered it.
 //
+// A leader keeps more of the WAL than a restart needs, because a follower that lacks a released
+// entry needs a whole snapshot. The disk plan (member/control/disk_plan.h) limits that extra WAL.
+//
 // Invariants  I1 WAL entries are released only below the store's flushed index. While a follower
 //                installs a snapshot, the entries after that snapshot are not released, unless the
 //                disk is full.
@@ -56,6 +59,7 @@ class FlushScheduler {
   uint64_t CatchUpBytesMin() const;
   uint64_t CatchUpBytesMax() const;
   uint64_t AwaitedBytesMax() const;
+  // With `forced`, these act earlier than usual, because disk space is short.
   void MaybeFlush(MonoTime now, bool forced);
   void MaybeReleaseLog(bool forced);
 
