@@ -1,12 +1,22 @@
 // These functions decide whether a member may delete history because its store is almost full, and
 // how much. EmergencyCompactor (member/server/emergency_compactor.h) carries that out.
 //
-// Invariants  I1 A compaction needs the demand of a permitted write, so an idle store keeps its
-//                history.
-//             I2 A compaction must let writes continue.
-//             I3 It keeps the longest emergency retention of any member, and any member's settings
-//                can forbid it. A member whose limit is lower than the majority's never compacts.
-// Sources     docs/operations/space-rules.md, and decision D147.
+// Such an "emergency compaction" keeps a cluster writable when old versions fill its store. But it
+// cannot be undone, it affects all members, and it breaks the watches that are still behind it. So
+// it is a last resort, and is decided in two steps:
+//
+//   1. DecideCompactionPolicy() combines the settings of all members. The result says whether this
+//      member may compact at all, and which revisions are old enough.
+//   2. PlanCompaction() chooses the lowest revision that satisfies a "demand". SpaceGate records a
+//      demand when a write of this member's clients is about to run out of space.
+//
+// Invariants  I1 A compaction needs the demand of a permitted write, and a store that is almost
+//                full. An idle store keeps its history, and so does one under denied requests.
+//             I2 A compaction must let writes continue. History is not deleted in vain.
+//             I3 A compaction keeps the longest emergency retention of any member.
+//             I4 Any member's settings can forbid compactions. A member whose limit is lower than
+//                the majority's never compacts.
+// Sources     docs/internals/emergency-compaction.md, and decision D147.
 #pragma once
 
 #include <cstdint>
@@ -22,14 +32,17 @@
 
 namespace mainstay::member {
 
-// What the recent writes of this member's clients need from an emergency compaction.
+// What the recent writes of this member's clients need from an emergency compaction. Ordinary
+// writes need free space. Vital writes use the reserve (member/admission/reserve.h), and get their
+// share of it back when their own revisions are compacted.
 struct SpaceDemand {
-  int64_t free_bytes = 0;    // The free space that ordinary writes need, or 0.
-  int64_t revision = 0;      // The revision whose compaction refills the reserve, or 0.
-  int64_t revision_min = 0;  // The lowest revision that refills some of it.
+  int64_t free_bytes = 0;  // The free space that ordinary writes need, or 0.
+  int64_t revision = 0;    // The revision whose compaction gives back enough of the reserve, or 0.
+  int64_t revision_min = 0;  // The lowest revision whose compaction gives back any of it.
   bool operator==(const SpaceDemand&) const = default;
 };
 
+// The input of DecideCompactionPolicy().
 struct CompactionReadings {
   struct Member {
     std::string name;
@@ -49,13 +62,15 @@ struct CompactionReadings {
 struct CompactionPolicy {
   Span retention{0};
   std::string objection{};  // Why this member must not compact, or empty if it may.
-  // True if the member has started with an almost full store, and does not know yet which history is
-  // older than the retention.
+  // True if the member has started with an almost full store, and does not know yet which history
+  // is older than the retention. Puts then need no margin, because they would wait for a compaction
+  // that cannot come yet.
   bool starting = true;
   // The newest revision that is older than the retention, or 0 if none is known.
   int64_t revision_max = 0;
 };
 
+// The store does not record when a revision was written, so each member samples that in memory.
 struct RevisionSample {
   MonoTime time;
   int64_t revision;

@@ -1,3 +1,4 @@
+// fill.h explains the idea and the terms.
 #include "member/control/fill.h"
 
 namespace mainstay::member {
@@ -11,8 +12,9 @@ int64_t Scaled(int64_t bytes, int64_t numerator, int64_t denominator) {
   return static_cast<int64_t>(std::min(static_cast<double>(bytes) * ratio, kScaledBytesMax));
 }
 
-// Only a compaction at a later revision frees the leftover, and only a write creates that revision. So the
-// index always has some memory beside it, and a quarter of its budget if nothing else is left.
+// Returns the index budget, stretched so that the memory of the `leftover` does not block the write
+// that is needed to free it. That memory is real, so the budget normally grows by at most a
+// sixteenth. It grows further only to leave a quarter of it free in a store that was emptied.
 int64_t IndexBudgetBeside(int64_t leftover, int64_t budget) {
   return std::max(budget + std::min({leftover, budget / 16, kNoLimit - budget}),
                   leftover + budget / 4);
@@ -25,6 +27,9 @@ int64_t Fill::SizeOfMemory(int64_t memory) const {
 }
 
 Fill FillOf(int64_t bytes, const StoreSizes& sizes, const SpaceLimits& limits) {
+  // The three limits are compared for a size that includes the leftover, so the quota is raised by
+  // it for now. The sizes are measured at different moments, hence the cap at `bytes`. The other
+  // cap prevents an overflow.
   const int64_t leftover = std::min({sizes.leftover_bytes, bytes, kNoLimit - limits.quota_bytes});
   Fill fill{.bytes = bytes,
             .limit = limits.quota_bytes + leftover,
@@ -33,15 +38,17 @@ Fill FillOf(int64_t bytes, const StoreSizes& sizes, const SpaceLimits& limits) {
     fill.limit = limits.disk_limit;
     fill.limiter = Limiter::kDisk;
   }
-  // The memory limit is the size at which more of the same data would use up the budget. A small index
-  // says too little about that data.
+  // The memory limit is the size at which more of the same data would use up the budget. An index
+  // below half of its budget says too little about that data, and is in no danger yet.
   if (sizes.memory > fill.index_budget / 2) {
     if (const int64_t limit = Scaled(bytes, fill.index_budget, sizes.memory); limit < fill.limit) {
       fill.limit = limit;
       fill.limiter = Limiter::kMemory;
+      // Old versions can have large values but take little memory, so compacting may not help.
       fill.history_bytes_max = fill.SizeOfMemory(sizes.history_memory);
     }
   }
+  // If the quota is the limit, the result shows the quota itself and the size without the leftover.
   if (!fill.counts_leftover() && leftover > 0) {
     fill.bytes -= leftover;
     fill.limit -= leftover;

@@ -1,5 +1,13 @@
-// Fill says how full the store is. The quota, the disks and the memory each limit the store, and
-// FillOf() turns them into one limit. Sizes are logical bytes (see mvcc::Usage) unless they name memory.
+// Fill says how full the store is. The quota, the disks and the memory each limit the store.
+// FillOf() turns them into one limit, so that one set of space rules serves all three. Sizes are
+// logical bytes (see mvcc::Usage) unless they name memory.
+//
+// The "leftover" of a compaction is the tombstones of the compacted revision, which stay for the
+// sake of watches. Only a compaction at a later revision frees them, and only a write creates that
+// revision. Let a client fill the store with long keys, delete them all at once, and compact. If
+// the leftover counted toward the quota, the empty store would still be full and refuse all puts.
+//
+// Sources     docs/operations/space-details.md, and decisions D147 and D181.
 #pragma once
 
 #include <algorithm>
@@ -9,7 +17,8 @@
 
 namespace mainstay::member {
 
-// Below this share of its limit, a store has no margins and no emergency compactions.
+// Below this share of its limit, a store has no margins and no emergency compactions. Puts then
+// skip the work of computing a margin, and history is safe whatever the clients do.
 inline constexpr int64_t kAlmostFullPercent = 80;
 
 // Returns `percent` percent of `bytes`, without overflow.
@@ -17,24 +26,27 @@ constexpr int64_t PercentOf(int64_t bytes, int64_t percent) {
   return bytes / 100 * percent;
 }
 
+// The resource that would run out first.
 enum class Limiter : uint8_t { kQuota, kDisk, kMemory };
 
 struct Fill {
-  // The size of all key versions, leases, users and roles. It omits the leftover unless counts_leftover().
+  // The size of all key versions, leases, users and roles. It omits the leftover unless
+  // counts_leftover().
   int64_t bytes = 0;
   int64_t limit = kNoLimit;
   Limiter limiter = Limiter::kQuota;     // What sets `limit`.
   int64_t index_budget = kNoLimit;       // The memory that the key index and the leases may use.
   int64_t history_bytes_max = kNoLimit;  // The most of the limit that a compaction can free.
 
-  // Returns true if the leftover of the last compaction (see mvcc::Leftover) counts. It does take disk space
-  // and memory. The quota ignores it, because no request can free it until another write has succeeded.
+  // Returns true if the leftover counts. Only the quota can ignore it, because it does take disk
+  // space and memory.
   bool counts_leftover() const { return limiter != Limiter::kQuota; }
   int64_t free() const { return limit - bytes; }
   bool full() const { return bytes >= limit; }
   bool almost_full() const { return bytes >= PercentOf(limit, kAlmostFullPercent); }
   // Returns true if compacting all `history_bytes` would make room for ordinary writes, and would
-  // free at least 1% of the limit.
+  // free at least 1% of the limit. A store that is full of live data would otherwise lose its
+  // history again and again, and still be full.
   bool HistoryMatters(int64_t history_bytes) const {
     history_bytes = std::min(history_bytes, history_bytes_max);
     return history_bytes >= PercentOf(limit, 1) && bytes - history_bytes < limit;
@@ -52,7 +64,8 @@ struct StoreSizes {
   int64_t leftover_bytes = 0, leftover_memory = 0;  // See mvcc::Leftover.
 };
 
-// Returns how full a store of `bytes` is, including its leftover. `limits` gives the quota, the disk limit and the index budget.
+// Returns how full a store is whose size, including its leftover, is `bytes`. `limits` gives the
+// quota, the disk limit and the index budget.
 Fill FillOf(int64_t bytes, const StoreSizes& sizes, const SpaceLimits& limits);
 
 }  // namespace mainstay::member

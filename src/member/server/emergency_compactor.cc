@@ -1,7 +1,9 @@
+// emergency_compactor.h has the invariants. member/control/compaction_plan.h explains the idea.
 #include "member/server/emergency_compactor.h"
 
 #include <memory>
 
+#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/log.h"
 #include "base/wire/parse.h"
@@ -12,7 +14,9 @@
 namespace mainstay::member {
 namespace {
 
-// The pause after a search that found no useful compaction, as a multiple of its duration.
+// The pause after a search that found no useful compaction, as a multiple of its duration. A search
+// scans the history, and waiting writes demand one again and again. With the pause, useless
+// searches take at most a fifth of one thread.
 constexpr int kPlanRest = 4;
 
 }  // namespace
@@ -37,8 +41,10 @@ void EmergencyCompactor::Tick(MonoTime now) {
   const CompactionPolicy policy = DecideCompactionPolicy(samples_, Read(now));
   space_.SetCompactionPolicy(policy);
   if (round_.running()) {
-    return;
+    return;  // I2
   }
+  // A demand that cannot be served now is dropped, so that it causes no compaction after its writes
+  // have gone. Writes that still need space record it again.
   if (const SpaceDemand demand = space_.TakeDemand();
       demand != SpaceDemand() && policy.objection.empty() && now >= next_compaction_) {
     round_ = Run(demand);
@@ -62,7 +68,8 @@ CompactionReadings EmergencyCompactor::Read(MonoTime now) const {
 }
 
 Round EmergencyCompactor::Run(SpaceDemand demand) {
-  Pending<Reply> barrier(c_.mailbox);
+  MS_CHECK(demand != SpaceDemand());   // I2
+  Pending<Reply> barrier(c_.mailbox);  // I1
   consensus_.ReadBarrier(Responder::Calling(barrier.callback()));
   const Reply caught_up = co_await barrier;
   const MonoTime began = c_.clock.Now();
@@ -101,6 +108,7 @@ StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand) const {
                               .history_bytes = view.UsageOfPrefix("").history_bytes,
                               .revision_max = space_.compaction_policy().revision_max,
                               .compact_revision = view.compact_revision()};
+  // A running compaction has not freed its space yet, so the store seems fuller than it is.
   if (store_.published_compacting()) {
     return 0;
   }
@@ -111,7 +119,8 @@ StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand) const {
   };
   MS_ASSIGN_OR_RETURN(const CompactionPlan plan, PlanCompaction(input, find));
   if (plan.frees_too_little && input.revision_max == view.revision()) {
-    // Nothing more can be freed until another write follows.
+    // All history is old enough, so waiting frees nothing more. Only another write can change that.
+    // Puts must therefore stop waiting for their margins, or that write would never come.
     space_.OnCompactionUseless(view.revision());
   }
   return plan.revision;

@@ -1,9 +1,14 @@
 // EmergencyCompactor deletes the oldest history when this member's clients are about to run out of
 // space. It gathers the input for member/control/compaction_plan.h, and proposes the result.
 //
-// Invariants  I1 It decides on a linearizable view.
+// Any member may compact, not only the leader, because only a member knows what its own clients
+// need. The proposal is an ordinary compaction request, so all members apply it alike.
+//
+// Invariants  I1 It decides on a linearizable view. Let A have just compacted, and let C not have
+//                applied that yet. C still seems full, and would delete history for nothing.
+//             I2 It runs one compaction at a time, and only for a demand.
 // Threads     Tick() runs on the timer thread, about once per second.
-// Sources     docs/operations/space-rules.md.
+// Sources     docs/internals/emergency-compaction.md.
 #pragma once
 
 #include <deque>
@@ -39,8 +44,8 @@ class EmergencyCompactor {
   Counter& compactions_;
 
   std::deque<RevisionSample> samples_;
-  MonoTime next_compaction_{0};
-  Round round_;
+  MonoTime next_compaction_{0};  // No search for a compaction begins before this time.
+  Round round_;                  // The latest call of Run().
 };
 
 }  // namespace mainstay::member

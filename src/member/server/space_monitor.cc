@@ -14,7 +14,9 @@
 namespace mainstay::member {
 namespace {
 
+// Measuring the prefix quotas can visit many prefixes, so it runs on a pool, and not at every tick.
 constexpr std::chrono::seconds kQuotaExportInterval{5};
+// Enough to name the cause of a full store, and few enough for one log line.
 constexpr size_t kPrefixesInWarning = 3;
 // These texts are in the order of Limiter.
 constexpr const char* kLimiterNames[] = {"quota", "disk", "memory"};
@@ -60,7 +62,7 @@ SpaceMonitor::SpaceMonitor(const Context& context,
 void SpaceMonitor::Tick(MonoTime now) {
   NoticeUnsupportedMembers();
   if (!c_.shared.repair.store_ok()) {
-    return;
+    return;  // The sizes of a faulty store may be wrong, and would mislead the operator.
   }
   const mvcc::ReadView view = store_.View();
   const mvcc::Usage total = view.UsageOfPrefix("");
@@ -99,6 +101,8 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
                                     const mvcc::Usage& total,
                                     MonoTime now) {
   const Fill fill = space_.fill_within_quota();
+  // On a full disk, even an empty store is at its limit. It has nothing to compact or to delete,
+  // and the percentage below would divide by zero.
   if (!fill.almost_full() || total.bytes() == 0 || !warnings_.Allow(now)) {
     return;
   }
@@ -123,6 +127,8 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
 
 void SpaceMonitor::ReportIfFull() {
   const Fill fill = space_.fill();
+  // A full store raises no stored alarm, but the alerts that were written for etcd watch the
+  // alarm's metric. When space is back, the metric must stay set if a stored alarm exists too.
   if (const AlarmMember own{c_.self, AlarmType::kNoSpace}; fill.full() || was_full_) {
     alarms_.Export(own, fill.full() || alarms_.Has(own));
   }
