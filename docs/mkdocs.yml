@@ -145,6 +145,8 @@ nav:
       - internals/inline-execution.md
       - internals/control.md
       - internals/health.md
+      - internals/disk-plan.md
+      - internals/emergency-compaction.md
       - internals/grpc.md
       - internals/raft.md
       - internals/leader-placement.md
