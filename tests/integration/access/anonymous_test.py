@@ -1,4 +1,6 @@
-"""Calls every method without credentials, in every state of a member whose cluster has authentication enabled."""
+"""Calls every method without credentials, in every state of a member whose cluster has
+authentication enabled.
+"""
 
 import concurrent.futures
 import contextlib
@@ -65,7 +67,9 @@ HTTP_PATHS = literals('(/[a-z][a-z/-]+)', 'http/front.cc', 'http/health.cc')
 
 
 def call_grpc(member, methods):
-    """Calls the methods at once. Returns each method's first response message, or else its error text."""
+    """Calls the methods at once. Returns each method's first response message, or else its error
+    text.
+    """
     streams, outcomes = {2 * i + 1: method for i, method in enumerate(methods)}, {}
     with (
         contextlib.suppress(ConnectionError),
@@ -90,7 +94,8 @@ def call_grpc(member, methods):
             kind, flags, stream, payload = http2.read_frame(file)
             fields = decoder.decode(payload) if kind == http2.HEADERS else {}
             if kind == http2.DATA:
-                # A refused watch gets a message with the reason. Any other message means that the call was served.
+                # A refused watch gets a message with the reason. Any other message means that the
+                # call was served.
                 outcomes.setdefault(
                     stream, repr(payload) if streams[stream].endswith('/Watch') else 'served'
                 )
@@ -204,7 +209,9 @@ class AnonymousTest(FastTestCase):
         self.assertEqual(served, {'Status', 'MemberList', 'ClusterStatus'})
 
     def start_repair(self, members):
-        """Leaves only a healthy and a damaged member running, which are too few to finish the repair. Returns them."""
+        """Leaves only a healthy and a damaged member running, which are too few to finish the
+        repair. Returns them.
+        """
         *lost, healthy, damaged = members
         damaged.stop()
         for member in lost:

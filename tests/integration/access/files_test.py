@@ -1,4 +1,6 @@
-"""Tests that the programs do not write through planted links, and that a revocation locks out a renewed key."""
+"""Tests that the programs do not write through planted links, and that a revocation locks out a
+renewed key.
+"""
 
 import gzip
 import shutil

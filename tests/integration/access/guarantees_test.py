@@ -1,4 +1,6 @@
-"""Tests locks, comparisons, leases and logins while members are paused, cut off, handing over or overloaded."""
+"""Tests locks, comparisons, leases and logins while members are paused, cut off, handing over or
+overloaded.
+"""
 
 import json
 import re
@@ -127,7 +129,9 @@ class LeaseTest(FastTestCase):
 
 class RangeEndTest(FastTestCase):
     def test_an_explicitly_empty_range_end_selects_one_key(self):
-        """Generated clients omit an empty field. Before 3.7.5, etcd could take one that is present for an unbounded range."""
+        """Generated clients omit an empty field. Before 3.7.5, etcd could take one that is present
+        for an unbounded range.
+        """
         member = self.member()
         only_a = b'\x0a\x01a\x12\x00'
         for method, request, deletes in (
@@ -149,9 +153,8 @@ class RangeEndTest(FastTestCase):
                     for kind, _, _, body in iter(lambda: http2.read_frame(file), None)
                     if kind == http2.DATA
                 )
-            self.assertEqual(
-                (b'requested' in response, b'unrelated' in response), (not deletes, False), request
-            )
+            self.assertEqual(b'requested' in response, not deletes, request)
+            self.assertNotIn(b'unrelated', response, request)
             self.assertEqual(list(member.contents()), ['b'] if deletes else ['a', 'b'], request)
 
 

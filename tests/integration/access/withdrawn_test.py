@@ -11,7 +11,9 @@ KEY = {'key': encode('app/x')}
 
 class WithdrawnTest(FastTestCase):
     def start(self, *flags):
-        """Starts a member on which the user `u` may read and write PREFIX, and read the keys `app` and `other`."""
+        """Starts a member on which the user `u` may read and write PREFIX, and read the keys `app`
+        and `other`.
+        """
         self.server = self.member(*flags)
         self.server.call('auth/user/add', {'name': 'u', 'password': 'p'})
         self.server.call('auth/role/add', {'name': 'r'})

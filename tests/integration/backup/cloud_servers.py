@@ -1,4 +1,6 @@
-"""Imitations of what surrounds a bucket in a cloud account: credential services, access control and an HTTP proxy."""
+"""Imitations of what surrounds a bucket in a cloud account: credential services, access control and
+an HTTP proxy.
+"""
 
 import base64
 import contextlib
@@ -39,9 +41,11 @@ class Server(Background, http.server.ThreadingHTTPServer):
 
 
 class Account(Server):
-    """Serves STS, the container endpoint and the instance metadata service, and checks requests to the bucket.
+    """Serves STS, the container endpoint and the instance metadata service, and checks requests to
+    the bucket.
 
-    `issued` lists the service behind each set of temporary credentials. While `down` is set, all services return 503.
+    `issued` lists the service behind each set of temporary credentials. While `down` is set, all
+    services return 503.
     """
 
     def __init__(self):
@@ -85,7 +89,9 @@ class Account(Server):
         return None
 
     def guard(self, request):
-        """A hook for FaultyLink that checks a request, and forwards it with the S3 server's own key."""
+        """A hook for FaultyLink that checks a request, and forwards it with the S3 server's own
+        key.
+        """
         body = request.read_body()
         headers = {
             name: request.headers[name]
@@ -151,7 +157,8 @@ class CredentialServices(Handler):
 
 
 class Proxy(Server):
-    """An HTTP proxy that demands a password. `ports` maps the only host names that it can reach to local ports.
+    """An HTTP proxy that demands a password. `ports` maps the only host names that it can reach to
+    local ports.
 
     `seen` collects the method and the host of each request.
     """

@@ -1,6 +1,7 @@
 """Usage: cloud_test.py BIN_DIR [TEST...]
 
-Tests backups under the conditions of a cloud account: roles instead of keys, proxies, regions and bucket policies.
+Tests backups under the conditions of a cloud account: roles instead of keys, proxies, regions and
+bucket policies.
 """
 
 import contextlib
@@ -118,7 +119,8 @@ class CloudTest(S3TestCase):
         self.assertEqual(set(self.account.issued), {'container', 'AssumeRole'})
 
     def test_the_instance_supplies_its_role_and_region_without_the_proxy(self):
-        # Unlike a loopback address, 0.0.0.0 is not exempt from the proxy, and it also reaches this machine.
+        # Unlike a loopback address, 0.0.0.0 is not exempt from the proxy, and it also reaches this
+        # machine.
         proxy = self.keep(Proxy({}))
         os.environ.update(
             AWS_EC2_METADATA_DISABLED='false',
@@ -128,7 +130,8 @@ class CloudTest(S3TestCase):
         )
         self.link.fault, self.account.region = self.account.guard, 'ap-south-1'
         self.assert_backups_work()
-        self.assertEqual((set(self.account.issued), proxy.seen), ({'instance'}, set()))
+        self.assertEqual(set(self.account.issued), {'instance'})
+        self.assertEqual(proxy.seen, set())
 
     def test_a_china_region_is_reached_through_a_tunnel_and_sts_through_the_plain_proxy(self):
         host = f'{BUCKET}.s3.cn-north-1.amazonaws.com.cn'

@@ -1,6 +1,7 @@
 """Usage: commands_test.py BIN_DIR [TEST...]
 
-Tests `mainstayctl backup now`, `status`, `list` and `check` on directories and on buckets that refuse or delay requests.
+Tests `mainstayctl backup now`, `status`, `list` and `check` on directories and on buckets that
+refuse or delay requests.
 """
 
 import contextlib
@@ -30,7 +31,9 @@ TESTS = [
 
 
 def backup(member, *arguments, **environment):
-    """Runs `mainstayctl backup`, which may fail. If `member` is None, the command gets no endpoint."""
+    """Runs `mainstayctl backup`, which may fail. If `member` is None, the command gets no
+    endpoint.
+    """
     endpoint = ['--endpoints', member.address] if member else []
     inherited = {name: value for name, value in os.environ.items() if not name.startswith('ETCD')}
     return run(
@@ -56,7 +59,9 @@ def unwrapped(text):
 
 
 def remarks(result):
-    """Returns the verdicts other than "ok" in one result of `backup check`, by the name of the test."""
+    """Returns the verdicts other than "ok" in one result of `backup check`, by the name of the
+    test.
+    """
     return {
         one['check']: one['verdict']
         for one in result['report']['findings']
@@ -66,7 +71,9 @@ def remarks(result):
 
 class CommandsTest(TestCase):
     def wait_until_healthy(self, member):
-        """Waits until `backup status` says ok and names a follower, if there is one. Returns the lease holder."""
+        """Waits until `backup status` says ok and names a follower, if there is one. Returns the
+        lease holder.
+        """
 
         def holder():
             code, status = report(member, 'status')
@@ -94,7 +101,9 @@ class DirectoryTest(CommandsTest):
             member.put({member.name: 'written'})
             expected = state(member)
             code, made = report(member, 'now')
-            self.assertEqual((code, made['revision'], made['hash']), (0, expected[0], expected[2]))
+            self.assertEqual(code, 0)
+            self.assertEqual(made['revision'], expected[0])
+            self.assertEqual(made['hash'], expected[2])
         self.assertEqual(self.c.restored_state('--backup', made['name']), expected)
         holder = self.wait_until_healthy(member)
 
@@ -113,10 +122,9 @@ class DirectoryTest(CommandsTest):
             rf'Read by: member m(.|\n)*\n{made["name"]} .* requested\n',
         )
         code, check = report(member, 'check')
-        self.assertEqual(
-            (code, check['verdict'], [one['member'] for one in check['results']]),
-            (0, 'ok', ['m1', 'm2', 'm3']),
-        )
+        self.assertEqual(code, 0)
+        self.assertEqual(check['verdict'], 'ok')
+        self.assertEqual([one['member'] for one in check['results']], ['m1', 'm2', 'm3'])
         self.assertEqual([one['check'] for one in check['results'][0]['report']['findings']], TESTS)
         self.assertEqual(len(list(self.c.target.iterdir())), 1)
 
@@ -152,7 +160,8 @@ class DirectoryTest(CommandsTest):
 
         made = report(member, 'now')[1]
         code, status = report(member, 'status')
-        self.assertEqual((code, status['spans'][1]['from_revision']), (0, revisions[2]))
+        self.assertEqual(code, 0)
+        self.assertEqual(status['spans'][1]['from_revision'], revisions[2])
         times = re.search(
             r'\nany moment +(\S+) +(\S+) .*\nnothing \(gap\) +\S+ +(\S+) ',
             backup(member, 'status').stdout,
@@ -211,11 +220,13 @@ class DirectoryTest(CommandsTest):
 
         self.c.key_file.write_text('77' * 32 + '\n')
         code, check = report(None, 'check', **variables)
-        self.assertEqual((code, remarks(check['results'][0])), (1, {'key': 'failure'}))
+        self.assertEqual(code, 1)
+        self.assertEqual(remarks(check['results'][0]), {'key': 'failure'})
         self.assertIn('needs a key that is not in the key file', str(check))
         code, check = report(None, 'check', '--backup-to', f'{self.c.url}/unmounted')
+        self.assertEqual(code, 1)
         self.assertEqual(
-            (code, remarks(check['results'][0])), (1, {'list': 'failure', 'other tests': 'unknown'})
+            remarks(check['results'][0]), {'list': 'failure', 'other tests': 'unknown'}
         )
 
     def test_status_fails_while_a_restore_cannot_read_the_lease(self):
@@ -226,7 +237,8 @@ class DirectoryTest(CommandsTest):
         (records / '000.json').write_text('{"content":{"supersedes":"00"}}')
         self.assertIn('000.json is damaged', self.c.restore_error())
         code, status = report(member, 'status')
-        self.assertEqual((code, len(status['spans'])), (1, 1))
+        self.assertEqual(code, 1)
+        self.assertEqual(len(status['spans']), 1)
         self.assertRegex(status['problems'][0], 'without the backup lease: .*000.json is damaged')
         (records / '000.json').unlink()
         self.wait_until_healthy(member)
@@ -242,7 +254,8 @@ class DirectoryTest(CommandsTest):
             one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current')
         )
         code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
-        self.assertEqual((code, remarks(check['results'][0])), (0, {'key': 'warning'}))
+        self.assertEqual(code, 0)
+        self.assertEqual(remarks(check['results'][0]), {'key': 'warning'})
         self.assertIn(f'backups of lineage {lineage} cannot be read', str(check))
         self.assertEqual(report(member, 'check')[1]['verdict'], 'ok')
 
@@ -280,7 +293,9 @@ class BucketTest(CommandsTest, S3TestCase):
         self.c.configure(self.link.url, access=('--backup-credentials-file', credentials))
 
     def check_locally(self, fault):
-        """Runs a local check under `fault`. Returns its exit code, its result, and the requests that were forwarded."""
+        """Runs a local check under `fault`. Returns its exit code, its result, and the requests
+        that were forwarded.
+        """
         forwarded = []
         self.link.fault = lambda request: (
             fault(request) or forwarded.append((request.command, request.path))
@@ -289,7 +304,9 @@ class BucketTest(CommandsTest, S3TestCase):
         return code, check['results'][0], forwarded
 
     def hold(self, matches):
-        """Makes the matching requests hang. Returns their paths so far, and the event that releases them."""
+        """Makes the matching requests hang. Returns their paths so far, and the event that releases
+        them.
+        """
         held, release = [], threading.Event()
         self.addCleanup(release.set)
 
@@ -321,9 +338,8 @@ class BucketTest(CommandsTest, S3TestCase):
                 code, result, forwarded = self.check_locally(
                     lambda request: operation(request) == denied and refuse(request)
                 )
-                self.assertEqual(
-                    (code, remarks(result)), (int('failure' in expected.values()), expected)
-                )
+                self.assertEqual(code, int('failure' in expected.values()))
+                self.assertEqual(remarks(result), expected)
                 self.assertIn(
                     permission,
                     next(
@@ -346,7 +362,8 @@ class BucketTest(CommandsTest, S3TestCase):
         (member,) = self.c.start()
         name = report(member, 'now')[1]['name']
         code, check = report(member, 'check')
-        self.assertEqual((code, check['verdict']), (0, 'ok'))
+        self.assertEqual(code, 0)
+        self.assertEqual(check['verdict'], 'ok')
         self.assertIn('a probe stays in check-', str(check))
         self.assertEqual([path.rsplit('/', 1)[1] for path in self.link.names('/check-')], ['small'])
         self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
@@ -356,9 +373,8 @@ class BucketTest(CommandsTest, S3TestCase):
 
         self.link.refusal = NO_REASON
         code, check = report(member, 'check')
-        self.assertEqual(
-            (code, remarks(check['results'][0])), (0, {'delete': 'warning', 'cleanup': 'warning'})
-        )
+        self.assertEqual(code, 0)
+        self.assertEqual(remarks(check['results'][0]), {'delete': 'warning', 'cleanup': 'warning'})
         self.assertIn('expected if the bucket is immutable', str(check))
 
     def test_concurrent_requests_share_a_backup_and_survive_the_death_of_the_lease_holder(self):
@@ -411,7 +427,8 @@ class BucketTest(CommandsTest, S3TestCase):
 
         self.link.fault = hide_lease_after_manifest
         failed = backup(member, 'now')
-        self.assertEqual((failed.returncode, failed.stdout), (1, ''))
+        self.assertEqual(failed.returncode, 1)
+        self.assertEqual(failed.stdout, '')
         self.assertIn('may not last, because the backup lease is unreadable', failed.stderr)
 
     def test_nothing_expires_unless_the_lease_is_read_after_the_manifest_was_written(self):
@@ -455,7 +472,8 @@ class BucketTest(CommandsTest, S3TestCase):
         self.link.fault = lambda request: operation(request) == 'put' and refuse(request)
         member = self.c.start()[0]
         failed = backup(member, 'now')
-        self.assertEqual((failed.returncode, failed.stdout), (1, ''))
+        self.assertEqual(failed.returncode, 1)
+        self.assertEqual(failed.stdout, '')
         self.assertRegex(
             failed.stderr,
             r'no member can make the backup\n  m1 failed to update the target .*AccessDenied',
@@ -466,9 +484,8 @@ class BucketTest(CommandsTest, S3TestCase):
             'FAILURE.* no responding member holds the backup lease.*AccessDenied',
         )
         code, check = report(member, 'check')
-        self.assertEqual(
-            (code, [remarks(one)['put'] for one in check['results']]), (1, ['failure'] * 3)
-        )
+        self.assertEqual(code, 1)
+        self.assertEqual([remarks(one)['put'] for one in check['results']], ['failure'] * 3)
 
         self.link.heal()
         self.wait_until_healthy(member)
@@ -493,9 +510,9 @@ class BucketTest(CommandsTest, S3TestCase):
         self.wait_until_healthy(member)
         held, _ = self.hold(lambda request: operation(request) == 'list')
         code, status = report(member, 'status', '--timeout=100ms')
-        self.assertEqual(
-            (code, status['lease_holder'], status['last_backup']['revision']), (0, 'm1', 1)
-        )
+        self.assertEqual(code, 0)
+        self.assertEqual(status['lease_holder'], 'm1')
+        self.assertEqual(status['last_backup']['revision'], 1)
         self.assertNotIn('problems', status)
         self.assertEqual(
             [one['summary'] for one in status['findings'] if one['verdict'] == 'unknown'],

@@ -54,7 +54,9 @@ class OneMemberTest(TestCase):
         return self.c.save(self.m, pairs)
 
     def restore(self, *flags):
-        """Stops the member, and restores it into a new directory. Returns the state with which it starts again."""
+        """Stops the member, and restores it into a new directory. Returns the state with which it
+        starts again.
+        """
         self.m.stop()
         self.m.dir = self.m.dir.with_name(self.m.dir.name + '.restored')
         self.c.utl('restore', '--from', self.c.url, *self.m.identity_flags(), *flags)
@@ -103,9 +105,8 @@ class OneMemberTest(TestCase):
                 copy.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased7')]
             )
         with c.restored('--at', middle[0]) as copy:
-            self.assertEqual(
-                (state(copy), copy.call('lease/leases', {})['leases']), (middle, [{'ID': '8'}])
-            )
+            self.assertEqual(state(copy), middle)
+            self.assertEqual(copy.call('lease/leases', {})['leases'], [{'ID': '8'}])
         with c.restored() as copy:
             self.assertNotEqual(copy.post('kv/range', ALL_KEYS)[0], 200)
             copy.log_in()
@@ -210,7 +211,8 @@ class OneMemberTest(TestCase):
         )
         response = json.loads(anonymous('kv/txn', {'success': [empty, empty], 'failure': [empty]}))
         nested = [one['response_txn']['succeeded'] for one in response.get('responses', [])]
-        self.assertEqual((response.get('succeeded'), nested), (True, [True, True]))
+        self.assertIs(response.get('succeeded'), True)
+        self.assertEqual(nested, [True, True])
         self.assertIn(
             'user name is empty',
             anonymous(
@@ -288,7 +290,8 @@ class OneMemberTest(TestCase):
             )
         with replaced(snapshot, flipped(snapshot)):
             done = c.attempt('drill', '--from', c.url)
-            self.assertEqual((done.returncode, 'FAILED' in done.stdout), (1, True))
+            self.assertEqual(done.returncode, 1)
+            self.assertIn('FAILED', done.stdout)
         # Forge a backup manifest with a wrong hash and key count but a valid checksum. `mainstayutl
         # drill` rehearses a restore by starting a server on the backup. It must notice that this
         # server's state differs from the manifest.
@@ -333,7 +336,8 @@ class OneMemberTest(TestCase):
         (first,) = c.backups()
         self.restore('--at', common[0], '--bump-revision=0')
         new = self.save({'k': 'new'})
-        self.assertEqual((new[0], c.restored_state()), (old[0], new))
+        self.assertEqual(new[0], old[0])
+        self.assertEqual(c.restored_state(), new)
         self.assertIn('each of them has the requested moment', c.restore_error('--at', old[0]))
         self.assertEqual(c.restored_state('--backup', first, '--at', 'latest'), old)
 
@@ -486,9 +490,8 @@ class OneMemberTest(TestCase):
         )
         other.start('--config-file', config)
         self.assertTrue(other.wait_for_log('made and verified a backup'))
-        self.assertEqual(
-            (metric(other, 'interval_seconds'), metric(other, 'log_interval_seconds')), (7200, 0)
-        )
+        self.assertEqual(metric(other, 'interval_seconds'), 7200)
+        self.assertEqual(metric(other, 'log_interval_seconds'), 0)
         other.stop()
         self.assertIn('choose one with --lineage ID', self.c.restore_error())
         cluster_id = int(self.m.call('maintenance/status', {})['header']['cluster_id'])
@@ -618,7 +621,9 @@ class ThreeMembersTest(TestCase):
         self.c = self.enterContext(BackupCluster(3))
 
     def follower_with_backup_lease(self, members):
-        """Waits until exactly one of the members holds the backup lease and is a follower. Returns that member."""
+        """Waits until exactly one of the members holds the backup lease and is a follower. Returns
+        that member.
+        """
 
         def settled():
             holders = [m for m in members if metric(m, 'on_duty')]

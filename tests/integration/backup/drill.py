@@ -1,8 +1,9 @@
 """Three members write encrypted backups to an S3 server under a random load.
 
-Each round sends SIGKILL to one of these: a member, all members, the backup lease holder during a backup, the S3
-server, or a restore. The newest backup must be valid while the members are still down. The drill then restores a
-random revision from the round and checks that its HashKV equals the hash that the cluster had at that revision.
+Each round sends SIGKILL to one of these: a member, all members, the backup lease holder during a
+backup, the S3 server, or a restore. The newest backup must be valid while the members are still
+down. The drill then restores a random revision from the round and checks that its HashKV equals the
+hash that the cluster had at that revision.
 """
 
 import argparse
@@ -95,7 +96,9 @@ class Drill:
 
     @contextlib.contextmanager
     def inside_request(self, pattern):
-        """Blocks one of the next matching S3 requests, either before or after the target has received it."""
+        """Blocks one of the next matching S3 requests, either before or after the target has
+        received it.
+        """
         skips, forward = iter(range(self.rng.randrange(4))), self.rng.random() < 0.5
         reached, released = threading.Event(), threading.Event()
 

@@ -1,7 +1,7 @@
 """Usage: MAINSTAY_ETCD=BINARY etcd_test.py BIN_DIR [TEST...]
 
-Tests backups, snapshots and a full store together with a stock etcd, which must have etcdutl in the same directory.
-tools/dev interop runs this script.
+Tests backups, snapshots and a full store together with a stock etcd, which must have etcdutl in the
+same directory. tools/dev interop runs this script.
 """
 
 import os

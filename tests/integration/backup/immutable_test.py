@@ -76,7 +76,8 @@ class ImmutableTest(S3TestCase):
                 self.assertEqual(m.log().count('expired backups are still immutable'), 1)
                 self.assertEqual(m.log().count('the backup target is immutable'), 1)
                 self.assertIn(refusal[1], m.log())
-                # Without a reason, a refused deletion is a failure until the first lease record exists.
+                # Without a reason, a refused deletion is a failure until the first lease record
+                # exists.
                 self.assertLessEqual(
                     failures(m).keys(), {'prune'} if refusal == NO_REASON else set()
                 )
@@ -123,7 +124,8 @@ class ImmutableTest(S3TestCase):
                 m.start()
                 c.wait_for_backup(m)
                 self.assertEqual(c.save(m, {'k': 'v'}), c.restored_state())
-                self.assertEqual((failures(m), self.link.refused['POST'] > 0), ({}, mebibytes > 0))
+                self.assertEqual(failures(m), {})
+                self.assertEqual(self.link.refused['POST'] > 0, mebibytes > 0)
                 m.stop()
 
     def test_objects_that_fail_verification_stay_without_confusing_a_restore(self):
@@ -151,7 +153,8 @@ class ImmutableTest(S3TestCase):
         self.assertEqual(c.save(m, {'b': '2'}), c.restored_state())
         self.assertEqual(c.restored_state('--at', middle[0]), middle)
         self.assertEqual(failures(m), {'backup': 1, 'log': 1})
-        self.assertEqual((len(c.backups()), len(self.link.names('.db.enc'))), (1, 2))
+        self.assertEqual(len(c.backups()), 1)
+        self.assertEqual(len(self.link.names('.db.enc')), 2)
 
 
 if __name__ == '__main__':

@@ -1,7 +1,8 @@
 """Usage: other_host_test.py BIN_DIR GLIBC_DIR [TEST...]
 
-Runs the static binaries in a root directory that has RHEL's settings, and no libraries but those in GLIBC_DIR. Each binary
-is alone in its directory. arm64 binaries run under qemu-user. The test needs root, so tools/dev suite runs it, not ctest.
+Runs the static binaries in a root directory that has RHEL's settings, and no libraries but those in
+GLIBC_DIR. Each binary is alone in its directory. arm64 binaries run under qemu-user. The test needs
+root, so tools/dev suite runs it, not ctest.
 """
 
 import contextlib
@@ -36,7 +37,8 @@ from tests.integration.backup.s3_servers import KEYS, FaultyLink, S3Server
 HOSTS = [f'{name}.cluster.test' for name in ('m1', 'm2', 'm3', 's3')]
 RHEL_BUNDLE = 'etc/pki/tls/certs/ca-bundle.crt'
 EM_AARCH64 = 183
-# By default, qemu 7 emulates the cipher of pointer authentication, which slows down every function call.
+# By default, qemu 7 emulates the cipher of pointer authentication, which slows down every function
+# call.
 QEMU = '/qemu -cpu max,pauth-impdef=on'
 
 
@@ -104,7 +106,9 @@ class OtherHostTest(TestCase):
         return directory
 
     def use_mutual_tls(self):
-        """Makes the members know each other only by name. Returns the directory of a client's certificate."""
+        """Makes the members know each other only by name. Returns the directory of a client's
+        certificate.
+        """
         for member, host in zip(self.c.members, HOSTS):
             listen = member.peer_url.replace('http:', 'https:')
             member.flags += [

@@ -1,4 +1,6 @@
-"""Tests that `history`, `get --at` and `undelete` continue in the backups, and how they find them."""
+"""Tests that `history`, `get --at` and `undelete` continue in the backups, and how they find
+them.
+"""
 
 import contextlib
 import glob
@@ -57,7 +59,8 @@ class PastTest(TestCase):
         done = self.m.try_ctl(
             *arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables
         )
-        self.assertEqual((done.returncode, list(self.c.scratch.iterdir())), (code, []), done)
+        self.assertEqual(done.returncode, code, done)
+        self.assertEqual(list(self.c.scratch.iterdir()), [], done)
         return done
 
     def history(self, *arguments):
@@ -411,7 +414,8 @@ class PastTest(TestCase):
             path.chmod(0o777)
         os.chown(self.c.key_file, 0, 7)
         self.c.key_file.chmod(0o640)
-        # This stands for a set-user-ID program that inherits the note. It starts first, so that it is found first.
+        # This stands for a set-user-ID program that inherits the note. It starts first, so that it
+        # is found first.
         holder = self.enterContext(
             subprocess.Popen(
                 ['sh', '-c', 'read note && exec 7<$note && echo && read end'],

@@ -1,6 +1,7 @@
 """Usage: restore_test.py BIN_DIR [TEST...]
 
-mainstayutl takes its settings from the server's variables, and restores all members of a cluster to the same state.
+mainstayutl takes its settings from the server's variables, and restores all members of a cluster to
+the same state.
 """
 
 import datetime
@@ -169,11 +170,9 @@ class SourceTest(RestoreTestCase):
             ('A="hunter2', 1),
         ):
             done = self.attempt('snapshot', 'get', 'k', '--env-file', self.env_file(self.m, line))
-            self.assertEqual(
-                (done.returncode, 'line 3 of' in done.stderr, 'hunter2' in done.stderr),
-                (code, True, False),
-                done.stderr,
-            )
+            self.assertEqual(done.returncode, code, done.stderr)
+            self.assertIn('line 3 of', done.stderr)
+            self.assertNotIn('hunter2', done.stderr)
         self.assertIn('/missing', self.error('restore', '--env-file', '/missing'))
 
     def test_the_credentials_of_an_env_file_are_not_mixed_with_those_of_the_shell(self):
@@ -214,7 +213,8 @@ class OneMemberTest(RestoreTestCase):
             f'{m.dir}, owned by.*Start the member',
         )
         m.start()
-        self.assertEqual((state(m)[:2], m.contents()), ((BUMP + 2, BUMP + 2), {'k': 'v'}))
+        self.assertEqual(state(m)[:2], (BUMP + 2, BUMP + 2))
+        self.assertEqual(m.contents(), {'k': 'v'})
 
     def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
         self.save({'a': '1', 'b': '2', 'c': '3'})
@@ -260,9 +260,9 @@ class OneMemberTest(RestoreTestCase):
         )
         m.start()
         # Even a store without writes starts at the printed revision.
-        self.assertEqual(
-            (result['written'], result['start_revision'], state(m)[0]), (True, BUMP + 1, BUMP + 1)
-        )
+        self.assertIs(result['written'], True)
+        self.assertEqual(result['start_revision'], BUMP + 1)
+        self.assertEqual(state(m)[0], BUMP + 1)
 
     def test_a_directory_that_is_unknown_in_use_or_not_empty_is_refused(self):
         m = self.m
@@ -343,10 +343,8 @@ class OneMemberTest(RestoreTestCase):
         self.m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})
         self.save({'k': 'v'})
         plan = self.plan()
-        self.assertEqual(
-            ([one['name'] for one in plan['members']], plan['left_out']),
-            (['m1'], ['http://127.0.0.1:1']),
-        )
+        self.assertEqual([one['name'] for one in plan['members']], ['m1'])
+        self.assertEqual(plan['left_out'], ['http://127.0.0.1:1'])
 
     def test_members_that_changed_after_the_restored_time_must_be_listed(self):
         m = self.m
@@ -509,9 +507,8 @@ class ThreeMembersTest(RestoreTestCase):
         )
         self.assertEqual(files(c.target), target)
         for member in c.start():
-            self.assertEqual(
-                (state(member)[0], member.contents()), (BUMP + revision, {'k': 'planned'})
-            )
+            self.assertEqual(state(member)[0], BUMP + revision)
+            self.assertEqual(member.contents(), {'k': 'planned'})
             self.assertNotIn('leases', member.call('lease/leases', {}))
 
     def test_a_member_can_follow_the_plan_after_the_others_have_started(self):
@@ -535,14 +532,9 @@ class ThreeMembersTest(RestoreTestCase):
         self.save({'k': 'v'})
         for flags in (), ('--at=2',), ('--backup', self.c.backups()[0]):
             done = self.attempt('restore', '--name=m1', '--data-dir=new', *flags)
-            self.assertEqual(
-                (
-                    done.returncode,
-                    done.stdout.count('restore --plan'),
-                    (self.c.work / 'new').exists(),
-                ),
-                (1, 3, False),
-            )
+            self.assertEqual(done.returncode, 1)
+            self.assertEqual(done.stdout.count('restore --plan'), 3)
+            self.assertFalse((self.c.work / 'new').exists())
             self.assertIn('several members need one plan', done.stderr)
 
     def test_no_printed_command_has_the_path_of_another_member(self):

@@ -1,4 +1,6 @@
-"""Tests `mainstayctl revert` on a real member. tests/apiserver/revert.py tests it under real controllers."""
+"""Tests `mainstayctl revert` on a real member. tests/apiserver/revert.py tests it under real
+controllers.
+"""
 
 import json
 import os
@@ -51,7 +53,8 @@ class RevertTest(UndeleteTestCase):
         self.assertIn('keeps its current lease', self.revert(*target, '--dry-run'))
         self.assertEqual(self.values(), {'/a': b'bad'})
         result = json.loads(self.revert(*target, '--yes', '-w', 'json'))
-        self.assertEqual((self.values(), self.live()['/a']['lease']), ({'/a': b'\0good\xff'}, '7'))
+        self.assertEqual(self.values(), {'/a': b'\0good\xff'})
+        self.assertEqual(self.live()['/a']['lease'], '7')
         self.assertIn('nothing to revert', self.revert(*target, '--yes', code=1))
         self.assertEqual(result['written_revision'], self.revision())
         self.revert('/a', '--at', result['replaced_revision'], '--yes')

@@ -1,8 +1,8 @@
 """S3 servers for the backup tests.
 
-S3Server runs SeaweedFS if MAINSTAY_WEED names its binary, and otherwise the minimal server in this file. A FaultyLink
-in front of either server injects faults. Running this file with the arguments DIRECTORY PORT starts the minimal
-server.
+S3Server runs SeaweedFS if MAINSTAY_WEED names its binary, and otherwise the minimal server in this
+file. A FaultyLink in front of either server injects faults. Running this file with the arguments
+DIRECTORY PORT starts the minimal server.
 """
 
 import base64
@@ -281,8 +281,8 @@ class S3Server(Process):
         wait_until(serves, self.log)
 
     def set_full(self, full):
-        """Makes writes fail or succeed again. SeaweedFS gets a quota of 1 MiB, so the bucket must already be larger
-        than that.
+        """Makes writes fail or succeed again. SeaweedFS gets a quota of 1 MiB, so the bucket must
+        already be larger than that.
         """
 
         def took_effect():
@@ -316,8 +316,8 @@ class Relay(Handler):
 class FaultyLink(Background, http.server.ThreadingHTTPServer):
     """An HTTP proxy in front of an S3 server that calls `fault(request)` for each request.
 
-    The hook may block, raise ConnectionError, or return the arguments for reply(). If it returns a false value, the
-    request is forwarded. With a `certificate`, the link serves HTTPS.
+    The hook may block, raise ConnectionError, or return the arguments for reply(). If it returns a
+    false value, the request is forwarded. With a `certificate`, the link serves HTTPS.
     """
 
     def __init__(self, behind, certificate=None):
@@ -344,7 +344,9 @@ class S3TestCase(TestCase):
 
 
 def fill_before_backups(member, mebibytes):
-    """Gives a stopped member incompressible data. Six mebibytes are enough for a multipart upload."""
+    """Gives a stopped member incompressible data. Six mebibytes are enough for a multipart
+    upload.
+    """
     member.start('--backup-to=')
     for i in range(mebibytes):
         value = random.Random(i).randbytes(1 << 20)

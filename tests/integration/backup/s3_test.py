@@ -1,6 +1,7 @@
 """Usage: s3_test.py BIN_DIR [TEST...]
 
-Tests backups to an S3 server that denies access, is full, drops connections, returns wrong data or is slow.
+Tests backups to an S3 server that denies access, is full, drops connections, returns wrong data or
+is slow.
 """
 
 import collections
@@ -206,7 +207,8 @@ class S3Test(S3TestCase):
         self.link.fault = flip
         self.m.start()
         self.assertTrue(self.m.wait_for_log('is damaged: frame 0'))
-        self.assertEqual((metric(self.m, 'successes_total'), self.c.backups()), (0, []))
+        self.assertEqual(metric(self.m, 'successes_total'), 0)
+        self.assertEqual(self.c.backups(), [])
         self.link.heal()
         self.c.wait_for_backup(self.m)
         self.assertNotIn('has no manifest', self.m.log())

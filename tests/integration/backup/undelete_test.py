@@ -1,4 +1,5 @@
-"""Tests `mainstayctl undelete` on real members. The Kubernetes objects are written as the API server would store them.
+"""Tests `mainstayctl undelete` on real members. The Kubernetes objects are written as the API
+server would store them.
 
 tests/apiserver/undelete.py tests the command under real controllers.
 """
@@ -27,7 +28,9 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 
 
 def stored(uid, owner=None, terminating=False, spec=b''):
-    """Returns an object in the API server's protobuf encoding. `owner` is a UID, or a kind, a name and a UID."""
+    """Returns an object in the API server's protobuf encoding. `owner` is a UID, or a kind, a name
+    and a UID.
+    """
     metadata = field(5, uid) + (field(9, field(1, 1800000000)) if terminating else b'')
     if owner:
         kind, name, owner_uid = ('Kind', 'name', owner) if isinstance(owner, str) else owner
@@ -121,7 +124,9 @@ class UndeleteTestCase(TestCase):
         return list(self.c.scratch.glob('mainstay-undelete-*'))
 
     def undelete(self, *arguments, **variables):
-        """Expects success, and returns the JSON result. Its `restored` and `skipped` are added for the tests."""
+        """Expects success, and returns the JSON result. Its `restored` and `skipped` are added for
+        the tests.
+        """
         done = self.attempt('--yes', '-w', 'json', *arguments, **variables)
         self.assertEqual(done.returncode, 0, done.stderr)
         result = json.loads(done.stdout)
@@ -156,7 +161,8 @@ class KeysTest(UndeleteTestCase):
             done = self.attempt('/a', stdin=terminal)
             os.close(keyboard), os.close(terminal)
             self.assertIn('Restore 1 key? [y/N]', done.stderr)
-            self.assertEqual((done.returncode, self.values()), (code, values))
+            self.assertEqual(done.returncode, code)
+            self.assertEqual(self.values(), values)
         self.put({'/a': 'newer'})
         self.assertEqual(self.undelete('/a')['skipped'], {'/a': 'it exists'})
         self.assertEqual(self.values(), {'/a': b'newer'})
@@ -185,7 +191,8 @@ class KeysTest(UndeleteTestCase):
             {'/p/0': 'it exists', '/p/ended': 'its lease has ended (see --drop-leases)'},
         )
         self.assertRegex(result['notes'], f'restore this plan first.* again with --at {whole}')
-        self.assertEqual((self.values(), self.live()['/p/held']['lease']), (pairs, '8'))
+        self.assertEqual(self.values(), pairs)
+        self.assertEqual(self.live()['/p/held']['lease'], '8')
         self.assertEqual(self.undelete('/p/', '--prefix')['restored'], [])
         self.assertCountEqual(
             self.undelete('/p/', '--prefix', '--at', whole, '--drop-leases')['restored'],
@@ -238,7 +245,8 @@ class KeysTest(UndeleteTestCase):
         self.delete_prefix('/p/')
         self.m.restart('--max-request-bytes=20000')
         done = self.attempt('/p/', '--prefix', '--yes')
-        self.assertEqual((done.returncode, list(self.live())), (1, ['/p/a', '/p/z']), done.stderr)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertEqual(list(self.live()), ['/p/a', '/p/z'], done.stderr)
         for key in ('/p/large', '/p/huge'):
             self.assertIn(f'{key}: it is too large', done.stdout)
         self.m.restart('--max-request-bytes=4000000')
@@ -370,10 +378,13 @@ class SpaceTest(UndeleteTestCase):
         self.m.ctl('compaction', '--physical', str(self.revision()))
         self.assertEqual(len(self.undelete('/p/', '--prefix')['restored']), 7)
         self.undelete('/p/', '--prefix', '--drop-leases')
-        self.assertEqual((self.values(), self.saved_plans()), (pairs, []))
+        self.assertEqual(self.values(), pairs)
+        self.assertEqual(self.saved_plans(), [])
 
     def save_plan(self):
-        """Leaves a plan for four keys that a prefix quota has refused, and returns its directory."""
+        """Leaves a plan for four keys that a prefix quota has refused, and returns its
+        directory.
+        """
         self.start()
         self.put({f'/p/{name}': 'old' for name in 'abcd'})
         self.delete_prefix('/p/')
@@ -401,7 +412,8 @@ class SpaceTest(UndeleteTestCase):
         revision = self.undelete('/p/', '--prefix')['revision']
         self.delete('/p/a')
         self.undelete('/p/', '--prefix', '--at', revision)
-        self.assertEqual((self.values()['/p/a'], self.saved_plans()), (b'old', []))
+        self.assertEqual(self.values()['/p/a'], b'old')
+        self.assertEqual(self.saved_plans(), [])
 
     def test_a_saved_plan_must_be_private_intact_and_of_this_lineage(self):
         plan = self.save_plan()
@@ -420,7 +432,9 @@ class SpaceTest(UndeleteTestCase):
 
 class KubernetesTest(UndeleteTestCase):
     def create_shop(self, seal=lambda value: value):
-        """Creates a namespace whose pod is older than the ReplicaSet that has adopted it. Returns its objects."""
+        """Creates a namespace whose pod is older than the ReplicaSet that has adopted it. Returns
+        its objects.
+        """
         objects = {
             NAMESPACE: stored('shop'),
             ACCOUNT: stored('account'),
@@ -618,7 +632,8 @@ class KubernetesTest(UndeleteTestCase):
             self.put({NAMESPACE: seal(stored('other shop'))})
             self.assertRegex(self.refusal('-n', 'shop'), f'{reason}.* --at {whole}')
             result = self.undelete('-n', 'shop', '--at', whole, '--controllers-stopped')
-            self.assertEqual((result['restored'], len(result['warnings'])), ([binding], 1))
+            self.assertEqual(result['restored'], [binding])
+            self.assertEqual(len(result['warnings']), 1)
 
     def test_a_missing_object_that_the_restored_namespace_owns_is_a_failure(self):
         self.start()
@@ -716,7 +731,9 @@ class KubernetesTest(UndeleteTestCase):
         self.assert_shop_is_back()
 
     def interfere(self, arguments, first_key, action):
-        """Runs the command, and calls `action` after it has written `first_key` and before it writes another stage."""
+        """Runs the command, and calls `action` after it has written `first_key` and before it
+        writes another stage.
+        """
         before = set(self.live())
         for seconds in (1, 4, 16):  # A slow machine may miss the pause between the stages.
             command = self.c.spawn(
@@ -744,7 +761,8 @@ class KubernetesTest(UndeleteTestCase):
         arguments = ('--namespace=shop', '--at', self.revision(), '--controllers-stopped')
         self.delete(*objects)
         code, log = self.interfere(arguments, REPLICA_SET, lambda: self.delete(REPLICA_SET))
-        self.assertEqual((code, self.values()), (0, objects), log)
+        self.assertEqual(code, 0, log)
+        self.assertEqual(self.values(), objects, log)
         self.delete(REPLICA_SET, POD)
         code, log = self.interfere(arguments, REPLICA_SET, lambda: self.delete(REPLICA_SET))
         self.assertIn(f'Kubernetes has deleted {REPLICA_SET} again', log)
@@ -773,7 +791,8 @@ class KubernetesTest(UndeleteTestCase):
         code, log = self.interfere(
             arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]})
         )
-        self.assertEqual((code, POD in self.live()), (1, False))
+        self.assertEqual(code, 1)
+        self.assertNotIn(POD, self.live())
         self.assertIn('kube-controller-manager has started again', log)
         self.assertIn(f'To finish, run the command again with --at {whole}.', log)
         self.assertEqual(

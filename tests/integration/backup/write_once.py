@@ -1,4 +1,6 @@
-"""A FaultyLink that makes the bucket behind it write-once, as a retention policy without versioning does."""
+"""A FaultyLink that makes the bucket behind it write-once, as a retention policy without versioning
+does.
+"""
 
 import collections
 import threading
@@ -36,7 +38,8 @@ class WriteOnceRelay(Relay):
 
 
 class WriteOnceLink(FaultyLink):
-    """Refuses to replace or delete an object until it is `period` seconds old. A test may change `period` at any time.
+    """Refuses to replace or delete an object until it is `period` seconds old. A test may change
+    `period` at any time.
 
     `refusal` holds the HTTP status and the error code. `refused` counts the refusals by method.
     """

@@ -1,9 +1,9 @@
 """Kills a member, damages one of its files at random, and restarts it.
 
-A single member must either serve all acknowledged writes, or exit with status 1 and an error that names a path and a
-remedy. A member of a three-member cluster must recover all data by itself. Some rounds delete the WAL directory
-instead of damaging a file, some kill the member during startup, and some begin with a restore that is killed and
-repeated.
+A single member must either serve all acknowledged writes, or exit with status 1 and an error that
+names a path and a remedy. A member of a three-member cluster must recover all data by itself. Some
+rounds delete the WAL directory instead of damaging a file, some kill the member during startup, and
+some begin with a restore that is killed and repeated.
 """
 
 import argparse
@@ -32,7 +32,9 @@ def used_part(path):
 
 
 def files_of(member):
-    """Returns the content of each file that startup may read. Skips kept copies of damaged data and empty lock files."""
+    """Returns the content of each file that startup may read. Skips kept copies of damaged data and
+    empty lock files.
+    """
     root = member.dir / 'member'
     current = root / 'store.current'
     store = root / (current.read_text().split()[0] if current.exists() else 'store')
@@ -45,8 +47,8 @@ def files_of(member):
 
 
 def damage(rng, member, earlier):
-    """Damages one file and returns its kind and the kind of damage. `earlier` holds the files as they were a few
-    writes ago.
+    """Damages one file and returns its kind and the kind of damage. `earlier` holds the files as
+    they were a few writes ago.
     """
     if rng.random() < 0.03:
         shutil.rmtree(member.wal)
@@ -102,8 +104,8 @@ def restore(rng, member):
 
 
 def one_round(rng, cluster, written):
-    """Returns the kind of file, the kind of damage, and the outcome. `written` holds all acknowledged writes in
-    order.
+    """Returns the kind of file, the kind of damage, and the outcome. `written` holds all
+    acknowledged writes in order.
     """
 
     def write():

@@ -41,7 +41,9 @@ def repair_wal(member, *flags):
 
 
 def stall_range(member):
-    """Requests all keys over gRPC, but never extends the initial flow-control window of 65,535 bytes."""
+    """Requests all keys over gRPC, but never extends the initial flow-control window of 65,535
+    bytes.
+    """
     _, response = member.send_raw(
         http2.HANDSHAKE
         + http2.grpc_call(1, '/etcdserverpb.KV/Range', bytes([0x0A, 1, 0, 0x12, 1, 0]))
@@ -168,9 +170,9 @@ class DiskFaultTest(TestCase):
         # Pause the peers before damaging the follower's store. The follower would otherwise repair
         # itself with a snapshot from a peer before the test has seen the error.
         with paused(leader, other):
-            # Damage the value of 'first' on disk, and read it with a new request so that the follower
-            # notices. The stalled snapshot and range streams have already passed that value, but the
-            # follower must cancel them anyway.
+            # Damage the value of 'first' on disk, and read it with a new request so that the
+            # follower notices. The stalled snapshot and range streams have already passed that
+            # value, but the follower must cancel them anyway.
             zero_a_block(min(follower.dir.rglob('*.rec')))
             follower.begin_call(
                 'kv/range', {'key': encode('first'), 'serializable': True}
@@ -292,7 +294,8 @@ class DiskFaultTest(TestCase):
         old.stop()
         shutil.rmtree(old.dir)
         old.start('--initial-cluster-state', 'existing')
-        self.assertEqual((old.contents(), old.lineage_id()), (written, new_id))
+        self.assertEqual(old.contents(), written)
+        self.assertEqual(old.lineage_id(), new_id)
         self.assertIn('mainstay_history_refused_peers 0', restored[0].metrics())
 
     def test_members_without_a_lineage_id_agree_on_one(self):
@@ -450,7 +453,9 @@ class DiskFaultTest(TestCase):
         self.assertTrue(member.contents() == written)
 
     def member_with_format_3_directory(self):
-        """The archive was made after a kill -9. It has stored0..2 in the store and logged0..2 only in the WAL."""
+        """The archive was made after a kill -9. It has stored0..2 in the store and logged0..2 only
+        in the WAL.
+        """
         (member,) = self.cluster(1).members
         with tarfile.open(pathlib.Path(__file__).with_name('format3.tar.gz')) as archive:
             archive.extractall(member.dir)

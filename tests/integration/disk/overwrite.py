@@ -1,7 +1,7 @@
 """Overwrites one key with 1 MB values and compacts regularly.
 
-Fails if a data directory exceeds the documented disk usage, either at its peak or at the end. TMPDIR selects the
-disk.
+Fails if a data directory exceeds the documented disk usage, either at its peak or at the end.
+TMPDIR selects the disk.
 """
 
 import argparse

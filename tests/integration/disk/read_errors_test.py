@@ -1,7 +1,7 @@
 """Usage: read_errors_test.py BIN_DIR LIBRARY [TEST...]
 
-Tests temporary read errors, and files that come from a diverged copy of the data directory. LIBRARY is the shared
-library that is built from read_faults.cc.
+Tests temporary read errors, and files that come from a diverged copy of the data directory. LIBRARY
+is the shared library that is built from read_faults.cc.
 """
 
 import json
@@ -52,7 +52,9 @@ class Fixture(TestCase):
         return cluster.start()
 
     def members_with_values_on_disk(self, size):
-        """Restarts the members after the writes, so that no value is in a cache. Returns them, the leader first."""
+        """Restarts the members after the writes, so that no value is in a cache. Returns them, the
+        leader first.
+        """
         members = self.members(size)
         self.written = members[0].put({'a': 'first', 'b': 'second'})
         for member in (
@@ -221,8 +223,8 @@ class ReadErrorTest(Fixture):
 
 class DivergedCopyTest(Fixture):
     def setUp(self):
-        """Creates a stopped member, and the store of a copy of that member that received different writes of the same
-        size.
+        """Creates a stopped member, and the store of a copy of that member that received different
+        writes of the same size.
         """
         self.member = member = self.members(1)[0]
         self.written = member.put({'common': '0'})

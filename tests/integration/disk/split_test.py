@@ -1,7 +1,8 @@
 """Usage: split_test.py BIN_DIR [TEST...]
 
-Tests on real members that one cluster never becomes two. The simulator's recovery workload searches for more cases.
-If $MAINSTAY_ETCD names an etcd binary, the script runs the tests of mixed clusters instead.
+Tests on real members that one cluster never becomes two. The simulator's recovery workload searches
+for more cases. If $MAINSTAY_ETCD names an etcd binary, the script runs the tests of mixed clusters
+instead.
 """
 
 import contextlib
@@ -28,7 +29,9 @@ def exit_error(member):
 
 
 def grow(first, *others):
-    """Adds the members one at a time. As under kubeadm, each one's flags list only the members of that time."""
+    """Adds the members one at a time. As under kubeadm, each one's flags list only the members of
+    that time.
+    """
     for count, member in enumerate(others, 1):
         first.call('cluster/member/add', {'peerURLs': [member.peer_url]})
         for earlier in others[: count - 1]:
@@ -44,7 +47,9 @@ class SplitTestCase(TestCase):
     cluster_flags = ('--strict-reconfig-check=false',)
 
     def grown(self, size=3, peer_binary=None):
-        """Returns the members of a cluster that has grown from its first member, and its contents."""
+        """Returns the members of a cluster that has grown from its first member, and its
+        contents.
+        """
         founder, *others = self.cluster(size).members
         for member in others:
             member.binary = peer_binary or member.binary

@@ -1,8 +1,8 @@
 """Usage: takeover_test.py BIN_DIR [TEST...]
 
-Tests takeover and export on data directories that a real etcd left behind after kill -9. Each etcd-X.Y.tar.gz
-contains such a directory and the last state that etcd reported. `tools/dev python tests/interop/migration.py fixture` creates the
-archives.
+Tests takeover and export on data directories that a real etcd left behind after kill -9. Each
+etcd-X.Y.tar.gz contains such a directory and the last state that etcd reported. `tools/dev python
+tests/interop/migration.py fixture` creates the archives.
 """
 
 import fcntl
@@ -14,7 +14,8 @@ import time
 from tests.harness import TestCase, check_output, main, wait_until
 from tests.harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
 
-# For k0s and RKE2: the data directory, a file that the distribution writes, and its setting for an external datastore.
+# For k0s and RKE2: the data directory, a file that the distribution writes, and its setting for an
+# external datastore.
 DISTRIBUTIONS = (
     ('etcd', 'pki/k0s-api.crt', 'spec.storage.etcd.externalCluster'),
     ('server/db/etcd', 'server/db/etcd/config', 'datastore-endpoint'),
@@ -91,7 +92,8 @@ class TakeoverTest(TestCase):
                 check=True,
                 capture_output=True,
             )
-        # OpenSSL 3.5 rejects a negative lifetime, so the certificate is valid until the end of the current second.
+        # OpenSSL 3.5 rejects a negative lifetime, so the certificate is valid until the end of the
+        # current second.
         expired_at = int(time.time()) + 1
         wait_until(lambda: time.time() > expired_at)
 
@@ -114,7 +116,9 @@ class TakeoverTest(TestCase):
             self.assertEqual(files(member.dir), before, text)
 
     def unpack_in_layout(self, data_dir, marker):
-        """Like unpack(), but moves the data directory to `data_dir` and creates the file `marker`."""
+        """Like unpack(), but moves the data directory to `data_dir` and creates the file
+        `marker`.
+        """
         member, state = self.unpack('3.6')
         work = member.cluster.work
         (work / data_dir).parent.mkdir(parents=True, exist_ok=True)
@@ -221,7 +225,8 @@ class TakeoverTest(TestCase):
         (member.dir / 'member/log.incomplete').unlink()
         self.export(member, '3.5', '--whole-cluster')
         member.start()
-        self.assertEqual((describe(member), cluster_version(member)), (state, '3.5'))
+        self.assertEqual(describe(member), state)
+        self.assertEqual(cluster_version(member), '3.5')
 
 
 if __name__ == '__main__':

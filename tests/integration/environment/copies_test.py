@@ -9,7 +9,9 @@ WARNING = 'this directory seems to be a copy of a running member; later writes a
 
 
 def live_copy(member):
-    """Copies the member's directory as a slow `cp -r` does, with a write between the WAL and the sync mark."""
+    """Copies the member's directory as a slow `cp -r` does, with a write between the WAL and the
+    sync mark.
+    """
     with paused(member):  # Otherwise a temporary file could vanish during the copy.
         copy = shutil.copytree(member.dir, member.cluster.work / 'copy')
     member.put({'during the copy': 'v'})

@@ -14,7 +14,9 @@ STREAM_LOST = 'lost TCP streaming connection with remote peer'
 
 
 def numbered_peers(member):
-    """Returns the flag that discovery by DNS amounts to: the other members have numbers as names."""
+    """Returns the flag that discovery by DNS amounts to: the other members have numbers as
+    names.
+    """
     others = [other for other in member.cluster.members if other is not member]
     pairs = [f'{number}={other.peer_url}' for number, other in enumerate(others)]
     return '--initial-cluster=' + ','.join([f'{member.name}={member.peer_url}', *pairs])

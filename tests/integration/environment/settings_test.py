@@ -136,7 +136,8 @@ class HabitTest(Fixture):
         store = self.m.dir / 'member/store'
         before, signaled = set(store.rglob('*')), time.time()
         self.m.stop()
-        # This is a lower bound, so a slow machine cannot fail it. The timestamps of files are coarse.
+        # This is a lower bound, so a slow machine cannot fail it. The timestamps of files are
+        # coarse.
         self.assertGreater(
             min(path.stat().st_mtime for path in set(store.rglob('*')) - before), signaled + 0.08
         )

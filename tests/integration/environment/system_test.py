@@ -70,7 +70,9 @@ def use_peer_tls(cluster, *extensions):
 
 class NetworkTest(FastTestCase):
     def name_members(self, cluster, host='two.test', hosts='', records=()):
-        """Makes the members advertise `host`. `records` has the name, type and data of each DNS record."""
+        """Makes the members advertise `host`. `records` has the name, type and data of each DNS
+        record.
+        """
         dns_port = self.enterContext(dns_server(records))
         (cluster.work / 'hosts').write_text(hosts)
         (cluster.work / 'resolv.conf').write_text('nameserver 127.0.0.1\nsearch cluster.test\n')

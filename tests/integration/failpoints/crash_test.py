@@ -1,8 +1,10 @@
 """Usage: crash_test.py BIN_DIR [TEST...]
 
-Crashes a server at each of its failpoints in turn, restarts it, and checks that nothing is lost or damaged.
+Crashes a server at each of its failpoints in turn, restarts it, and checks that nothing is lost or
+damaged.
 
-Each test is a scenario that reaches certain failpoints. A failpoint that belongs to no scenario fails the run.
+Each test is a scenario that reaches certain failpoints. A failpoint that belongs to no scenario
+fails the run.
 
 MAINSTAY_FAILPOINT       A regular expression. Only the failpoints whose names match it are tested.
 MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints many times. With the value N, the test
@@ -22,12 +24,15 @@ from tests.harness.member_state import describe, files, revision, unpack_etcd_me
 SELECTED = os.environ.get('MAINSTAY_FAILPOINT', '.*')
 HITS = int(os.environ.get('MAINSTAY_FAILPOINT_HITS', 1))
 SNAPSHOT_RECORD = 'raftBeforeWALSaveSnaphot'  # The spelling is etcd's.
-# The patterns of all scenarios. The first one has the faults that the search for amplification must find.
+# The patterns of all scenarios. The first one has the faults that the search for amplification must
+# find.
 PATTERNS = ['planted(FreeOperations|LeaseScan|WholeBatch)']
 
 
 def scenario(*patterns):
-    """Turns `method(self, names)` into a test. `names` are the server's failpoints that match one of the patterns."""
+    """Turns `method(self, names)` into a test. `names` are the server's failpoints that match one
+    of the patterns.
+    """
     PATTERNS.extend(patterns)
 
     def decorate(method):
@@ -46,7 +51,9 @@ def scenario(*patterns):
 
 
 class Rig:
-    """A cluster with failpoints, and the writes that it has acknowledged. The first member, `victim`, crashes."""
+    """A cluster with failpoints, and the writes that it has acknowledged. The first member,
+    `victim`, crashes.
+    """
 
     def __init__(self, cluster):
         self.cluster, self.members = cluster, cluster.members
@@ -119,7 +126,9 @@ class Rig:
         assert not reports, reports
 
     def restart_and_check(self, was_damaged=False):
-        """Restarts the victim and checks the data of all members. `was_damaged` lets the victim report damage."""
+        """Restarts the victim and checks the data of all members. `was_damaged` lets the victim
+        report damage.
+        """
         undamaged = self.others if was_damaged else self.members
         self.check_logs(undamaged)  # The restart overwrites the log of the crashed process.
         self.victim.start()
@@ -130,7 +139,8 @@ class Rig:
             assert not lost, f'{member.name} has lost {sorted(key for key, _ in lost)}'
         hashes = [member.call('maintenance/hashkv', {'revision': at}) for member in self.members]
         assert len({response['hash'] for response in hashes}) == 1, hashes
-        # The history up to the last check must be unchanged too, unless it has been compacted since.
+        # The history up to the last check must be unchanged too, unless it has been compacted
+        # since.
         if self.last_hash and self.last_hash['compact_revision'] == hashes[0]['compact_revision']:
             again = self.victim.call(
                 'maintenance/hashkv', {'revision': self.last_hash['hash_revision']}
@@ -201,7 +211,8 @@ class CrashTest(TestCase):
     def crash_in_new_directories(self, names, prepare):
         """Crashes a new member at each failpoint during its first startup.
 
-        `prepare(rig)` sets up each new member, and returns the function that restarts and checks it.
+        `prepare(rig)` sets up each new member, and returns the function that restarts and checks
+        it.
         """
         for name in names:
             for skipped in range(HITS):
@@ -281,7 +292,8 @@ class CrashTest(TestCase):
         rig = self.started(1)
 
         def tear():
-            # Imitate a power failure after which a later sector is on the disk, but an earlier one is not.
+            # Imitate a power failure after which a later sector is on the disk, but an earlier one
+            # is not.
             with open(rig.victim.wal_segments()[-1], 'r+b') as segment:
                 segment.seek(1 << 16)
                 segment.write(b'torn' * 128)
@@ -363,7 +375,8 @@ class CrashTest(TestCase):
                 rig.failpoints[rig.victim].launch(f'{name}=panic')
                 rig.wait_for_panic(name, lambda: READY in rig.victim.log() and rig.write())
                 rig.restart_and_check()
-                # Despite the files that the crash left on the target, a full backup and the newest write must arrive.
+                # Despite the files that the crash left on the target, a full backup and the newest
+                # write must arrive.
                 at = revision(rig.victim)
                 wait_until(
                     lambda: (
@@ -401,7 +414,8 @@ class CrashTest(TestCase):
         rig = self.started(3, '--snapshot-count=2', '--snapshot-catchup-entries=1')
 
         def fall_behind_and_crash(name):
-            # A member that has sent a snapshot retains the later entries for 30 seconds, unless it is restarted.
+            # A member that has sent a snapshot retains the later entries for 30 seconds, unless it
+            # is restarted.
             for member in rig.others:
                 if 'created a snapshot' in member.log():
                     member.restart()
@@ -410,7 +424,8 @@ class CrashTest(TestCase):
                 rig.failpoints[member].enable(SNAPSHOT_RECORD, 'off')
             for member in rig.others * 2:
                 rig.write(member)
-            # A member drops old Raft entries when it writes a snapshot record, which requires a flush.
+            # A member drops old Raft entries when it writes a snapshot record, which requires a
+            # flush.
             for member in rig.others:
                 member.call('kv/range', {'key': encode('barrier')})
                 member.call('maintenance/defragment', {})
@@ -419,8 +434,9 @@ class CrashTest(TestCase):
                 rig.cluster.logs,
             )
             rig.failpoints[rig.victim].launch(f'{name}=panic')
-            # Return False, to try again, if the victim starts without crashing. That happens if the snapshot records
-            # came from a flush before the writes, because the victim then needs no snapshot.
+            # Return False, to try again, if the victim starts without crashing. That happens if the
+            # snapshot records came from a flush before the writes, because the victim then needs no
+            # snapshot.
             return not rig.victim.wait_ready()
 
         for name in names:

@@ -128,7 +128,8 @@ class ProtocolTest(FastTestCase):
         self.assertIn('could not parse terms', member.wait_for_fatal_error())
 
     def test_the_server_cannot_sync_or_rename_past_the_failpoints(self):
-        # src/cmd/main/disk_failpoints.cc defines the first three functions. The others have no failpoints.
+        # src/cmd/main/disk_failpoints.cc defines the first three functions. The others have no
+        # failpoints.
         imported = subprocess.check_output(
             ['nm', '--dynamic', '--undefined-only', binary('mainstay')], text=True
         )

@@ -28,7 +28,9 @@ class AuditTest(FastTestCase):
         return [record for record in map(json.loads, lines) if record['method'].endswith(method)]
 
     def summary(self, *fields):
-        """Stops the member, which writes all records. Returns the name of the method and `fields` for each record."""
+        """Stops the member, which writes all records. Returns the name of the method and `fields`
+        for each record.
+        """
         self.m.stop()
         return [
             (record['method'].rpartition('/')[2], *map(record.get, fields))
@@ -74,13 +76,12 @@ class AuditTest(FastTestCase):
             ],
         )
         put, read, txn, grant, *_ = self.records()
-        self.assertEqual(
-            (put['member'], put['client']), ('m1', '%s:%d' % connection.sock.getsockname())
-        )
+        self.assertEqual(put['member'], 'm1')
+        self.assertEqual(put['client'], '%s:%d' % connection.sock.getsockname())
         self.assertRegex(put['time'], r'^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z$')
-        self.assertEqual(
-            (read['count'], txn['succeeded'], grant['lease']), (1, False, lease.lstrip('0'))
-        )
+        self.assertEqual(read['count'], 1)
+        self.assertIs(txn['succeeded'], False)
+        self.assertEqual(grant['lease'], lease.lstrip('0'))
         self.assertEqual(self.path.stat().st_mode & 0o777, 0o600)
 
     def test_administration_and_refusals_are_recorded_without_secrets(self):
@@ -137,9 +138,9 @@ class AuditTest(FastTestCase):
             'watch', {'create_request': {'key': encode('/w'), 'start_revision': -1}}
         ).getresponse().readline()
         (_, request, refusal), (_, _, watch_result) = self.summary('request', 'result')[-2:]
-        self.assertEqual(
-            (request['truncated'], refusal, watch_result), (True, 'InvalidArgument', 'OutOfRange')
-        )
+        self.assertIs(request['truncated'], True)
+        self.assertEqual(refusal, 'InvalidArgument')
+        self.assertEqual(watch_result, 'OutOfRange')
         self.assertLess(len(request['summary']), 2000)
 
     def test_an_excluded_user_appears_only_with_refusals_and_administration(self):
@@ -168,7 +169,8 @@ class AuditTest(FastTestCase):
     def test_a_write_is_recorded_with_its_revision_although_its_client_has_canceled_it(self):
         self.m.start()
         with socket.create_connection(('127.0.0.1', self.m.port)) as client:
-            # The request and its cancellation arrive together, so the call ends before the write is applied.
+            # The request and its cancellation arrive together, so the call ends before the write is
+            # applied.
             client.sendall(
                 http2.HANDSHAKE
                 + http2.grpc_call(1, '/etcdserverpb.KV/Put', b'\x0a\x02/a')
@@ -205,7 +207,8 @@ class AuditTest(FastTestCase):
         self.m.put({'/a': ''})
         self.m.stop()
         cut_off, record = self.path.read_text().splitlines()
-        self.assertEqual((cut_off, json.loads(record)['revision']), ('{"time":', 2))
+        self.assertEqual(cut_off, '{"time":')
+        self.assertEqual(json.loads(record)['revision'], 2)
 
     def test_rotation_loses_no_record(self):
         self.m.start('--audit-log-rotation-config-json={"maxsize": 1}')
@@ -213,16 +216,10 @@ class AuditTest(FastTestCase):
             self.m.call('kv/txn', {'compare': [{'key': encode('k' * 1000)}] * 100})
         self.m.stop()
         files = [path.read_text() for path in self.path.parent.glob('audit*.log')]
+        self.assertEqual(len(files), 2)
         self.assertEqual(
-            (
-                len(files),
-                sum(
-                    json.loads(line)['result'] == 'OK'
-                    for text in files
-                    for line in text.splitlines()
-                ),
-            ),
-            (2, 12),
+            sum(json.loads(line)['result'] == 'OK' for text in files for line in text.splitlines()),
+            12,
         )
 
 

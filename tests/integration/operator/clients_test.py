@@ -1,4 +1,6 @@
-"""Plants a heavy client, a stalled watcher, a lease leak, a contended lock and a slow write, and finds them with mainstayctl."""
+"""Plants a heavy client, a stalled watcher, a lease leak, a contended lock and a slow write, and
+finds them with mainstayctl.
+"""
 
 import json
 import re
@@ -41,7 +43,9 @@ class ClientsTest(FastTestCase):
         return match
 
     def watch_without_reading(self, member, key, range_end=b''):
-        """Opens a watch whose client grants no flow-control credit beyond the initial 64 KiB. Returns the socket."""
+        """Opens a watch whose client grants no flow-control credit beyond the initial 64 KiB.
+        Returns the socket.
+        """
         request = field(1, field(1, key) + field(2, range_end))
         return member.send_raw(
             http2.HANDSHAKE
@@ -187,9 +191,8 @@ class ClientsTest(FastTestCase):
             )
 
         connection = wait_until(listed)
-        self.assertEqual(
-            (connection['client']['user'], connection['certificate_expiry']), ('api-server', expiry)
-        )
+        self.assertEqual(connection['client']['user'], 'api-server')
+        self.assertEqual(connection['certificate_expiry'], expiry)
 
         def metric():
             metrics = http_get(metrics_port, '/metrics')[1]
@@ -294,7 +297,8 @@ class ClientsTest(FastTestCase):
             'backup check',
         ):
             refused = member.try_ctl('--user=alice:secret', *command.split())
-            self.assertEqual((refused.returncode, refused.stdout), (1, ''), command)
+            self.assertEqual(refused.returncode, 1, command)
+            self.assertEqual(refused.stdout, '', command)
             self.assertIn('permission denied', refused.stderr)
         for command in harmless:
             member.ctl('--user=root:secret', *command.split())

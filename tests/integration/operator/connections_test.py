@@ -1,4 +1,6 @@
-"""Tests how mainstayctl connects to members, how it explains connection failures, and how it compares members."""
+"""Tests how mainstayctl connects to members, how it explains connection failures, and how it
+compares members.
+"""
 
 import concurrent.futures
 import json
@@ -33,7 +35,9 @@ def environment(**variables):
 
 
 def last_lines(*commands):
-    """Runs mainstayctl commands concurrently and expects them to fail. Returns the last line of each error output."""
+    """Runs mainstayctl commands concurrently and expects them to fail. Returns the last line of
+    each error output.
+    """
     with concurrent.futures.ThreadPoolExecutor(len(commands)) as pool:
         results = list(
             pool.map(lambda command: run('mainstayctl', '--command-timeout=1s', *command), commands)
@@ -225,10 +229,8 @@ class HashComparisonTest(FastTestCase):
                     leader.ctl('endpoint', 'hashkv', '--cluster', '-wjson', *flags)
                 )
             ]
-            self.assertEqual(
-                (len(hashes), len({(each['hash'], each['hash_revision']) for each in hashes})),
-                (3, 1),
-            )
+            self.assertEqual(len(hashes), 3)
+            self.assertEqual(len({(each['hash'], each['hash_revision']) for each in hashes}), 1)
 
     def test_compare_fails_unless_the_members_are_equal(self):
         one, other = self.member(), self.member()

@@ -1,4 +1,6 @@
-"""Tests the HTTP server of `mainstayctl console` without a browser. tests/interop/console_test.py tests the page."""
+"""Tests the HTTP server of `mainstayctl console` without a browser. tests/interop/console_test.py
+tests the page.
+"""
 
 import contextlib
 import http.client
@@ -57,9 +59,8 @@ class ConsoleTest(FastTestCase):
         self.assertRegex(console.link, r'^http://127\.0\.0\.1:\d+/#token=[0-9a-f]{32}$')
         self.assertNotEqual(Console(self.server).token, console.token)
         for wrong in (None, '', console.token[:-1], console.token + '0', '0' * 32):
-            self.assertEqual(
-                (exchange(console, wrong).status, call(console, wrong).status), (401, 401), wrong
-            )
+            self.assertEqual(exchange(console, wrong).status, 401, wrong)
+            self.assertEqual(call(console, wrong).status, 401, wrong)
         self.assertEqual(call(console, console.token).status, 401)
 
         opened = exchange(console, console.token)
@@ -70,9 +71,8 @@ class ConsoleTest(FastTestCase):
         self.assertIn('A browser has opened the link', console.process.log())
         self.assertEqual(call(console, secret).status, 200)
         for wrong in (None, '', console.token, secret[:-1]):
-            self.assertEqual(
-                (exchange(console, wrong).status, call(console, wrong).status), (401, 401), wrong
-            )
+            self.assertEqual(exchange(console, wrong).status, 401, wrong)
+            self.assertEqual(call(console, wrong).status, 401, wrong)
         self.assertEqual(exchange(console, secret).status, 401)
 
     def test_a_new_link_replaces_the_unused_one_and_the_newest_16_sessions_stay_open(self):
@@ -216,7 +216,8 @@ class ConsoleTest(FastTestCase):
             for directive in page.getheader('Content-Security-Policy').split('; ')
         )
         self.assertEqual(policy.pop('require-trusted-types-for'), "'script'")
-        self.assertEqual((policy['default-src'], policy['frame-ancestors']), ("'none'", "'none'"))
+        self.assertEqual(policy['default-src'], "'none'")
+        self.assertEqual(policy['frame-ancestors'], "'none'")
         self.assertEqual(set(policy.values()), {"'none'", "'self'"})
 
     def test_member_ids_are_exact_strings_and_are_not_cached(self):
@@ -244,9 +245,9 @@ class ConsoleTest(FastTestCase):
         self.assertEqual(call(console, secret).status, 200)
         self.server.ctl('--user=root:secret', 'user', 'revoke-role', 'bob', 'root')
         response = call(console, secret)
+        self.assertEqual(response.status, 503)
         self.assertEqual(
-            (response.status, json.loads(response.text)),
-            (503, {'code': 7, 'message': 'etcdserver: permission denied'}),
+            json.loads(response.text), {'code': 7, 'message': 'etcdserver: permission denied'}
         )
 
     def test_a_port_that_cannot_be_used_is_reported(self):

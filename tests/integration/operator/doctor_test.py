@@ -1,4 +1,6 @@
-"""Tests `mainstayctl doctor` and `mainstayctl support-bundle` on clusters with planted faults and secrets."""
+"""Tests `mainstayctl doctor` and `mainstayctl support-bundle` on clusters with planted faults and
+secrets.
+"""
 
 import base64
 import io
@@ -24,7 +26,9 @@ class DoctorTest(TestCase):
     cluster_flags = ('--bcrypt-cost=4',)
 
     def expect_findings(self, member, patterns, *flags):
-        """Runs doctor until each pattern matches a line of the form 'VERDICT CHECK SUMMARY'. Returns the lines."""
+        """Runs doctor until each pattern matches a line of the form 'VERDICT CHECK SUMMARY'.
+        Returns the lines.
+        """
         lines = ''
 
         def found():
@@ -44,7 +48,9 @@ class DoctorTest(TestCase):
         return lines
 
     def read_bundle(self, member, *flags):
-        """Writes a support bundle. Returns the command's output, and the bundle's files by their path below its directory."""
+        """Writes a support bundle. Returns the command's output, and the bundle's files by their
+        path below its directory.
+        """
         path = member.cluster.work / 'bundle.tar.gz'
         path.unlink(missing_ok=True)
         done = member.try_ctl('support-bundle', path, *flags)
@@ -271,7 +277,8 @@ class DoctorTest(TestCase):
         self.assertIn('--log-level=debug\n', files[own + 'settings.txt'])
         self.assertIn('\nmainstay_build_info{', files[own + 'metrics.txt'])
         self.assertIn('Linux', json.loads(files[own + 'member.json'])['host']['kernel'])
-        # The base64 form of a text depends on its offset. Each of these fragments occurs at one of the three offsets.
+        # The base64 form of a text depends on its offset. Each of these fragments occurs at one of
+        # the three offsets.
         encoded = [base64.b64encode(b'SECRET-'[skip:]).decode()[:6] for skip in range(3)]
         for name, content in files.items():
             if name.endswith('.json'):
@@ -290,9 +297,8 @@ class DoctorTest(TestCase):
                 )
 
         refused = member.try_ctl('support-bundle', pem, '--user=root:SECRET-root')
-        self.assertEqual(
-            (refused.returncode, 'PRIVATE KEY' in pem.read_text()), (1, True), refused.stderr
-        )
+        self.assertEqual(refused.returncode, 1, refused.stderr)
+        self.assertIn('PRIVATE KEY', pem.read_text(), refused.stderr)
 
 
 if __name__ == '__main__':

@@ -1,7 +1,7 @@
 """Usage: [MAINSTAY_ETCD=BINARY] join_test.py BIN_DIR [TEST...]
 
-Tests `mainstay --join`, `mainstayutl cert` and member names in mainstayctl. With MAINSTAY_ETCD, the first member of each
-cluster runs etcd. tools/dev interop sets that variable.
+Tests `mainstay --join`, `mainstayutl cert` and member names in mainstayctl. With MAINSTAY_ETCD, the
+first member of each cluster runs etcd. tools/dev interop sets that variable.
 """
 
 import os
@@ -77,7 +77,8 @@ class JoinTest(FastTestCase):
         self.assertCountEqual(before, ['m1', 'm2', 'm3'])
         self.assertRegex(m4.startup_error('--replace=m3'), r'member m3 \(\w+\) is alive')
 
-        # Replace m3 at its own address, and kill the replacement as soon as the cluster has added it.
+        # Replace m3 at its own address, and kill the replacement as soon as the cluster has added
+        # it.
         m3.kill()
         m3.dir.rename(m3.dir.with_suffix('.old'))
         m3.flags += ['--replace=m3', '--replace-wait=1s']

@@ -1,7 +1,7 @@
 """Usage: large_requests_test.py BIN_DIR [--no-rss] [-k PART_OF_A_NAME]
 
-Tests that a small request cannot make a member hold much data or work for long, and that a long WAL is replayed in
-pieces. --no-rss skips the checks of resident memory, which sanitizers inflate.
+Tests that a small request cannot make a member hold much data or work for long, and that a long WAL
+is replayed in pieces. --no-rss skips the checks of resident memory, which sanitizers inflate.
 """
 
 import argparse
@@ -28,7 +28,9 @@ PREFIX = {'key': encode('k'), 'range_end': encode('l')}
 
 
 def message(fields):
-    """Encodes a protobuf message from a dict of field numbers. A value is a number, bytes, a dict, or a list of those."""
+    """Encodes a protobuf message from a dict of field numbers. A value is a number, bytes, a dict,
+    or a list of those.
+    """
     out = []
     for number, values in fields.items():
         for value in values if isinstance(values, list) else [values]:
@@ -37,7 +39,9 @@ def message(fields):
 
 
 def select(data, number, *path):
-    """Returns all values of the field `number` of a protobuf message, or of the fields at `path` inside them."""
+    """Returns all values of the field `number` of a protobuf message, or of the fields at `path`
+    inside them.
+    """
     values = decode(memoryview(data))[number]
     return [inner for value in values for inner in select(value, *path)] if path else values
 

@@ -1,8 +1,8 @@
 """Usage: memory_test.py BIN_DIR [--puts=N] [--no-rss] [-k PART_OF_A_NAME]
 
-Tests that clients that stop reading cannot push a member's memory beyond its documented budgets. --puts sets the
-number of small puts that run while a reader is stalled. --no-rss skips the checks of resident memory, which
-sanitizers inflate.
+Tests that clients that stop reading cannot push a member's memory beyond its documented budgets.
+--puts sets the number of small puts that run while a reader is stalled. --no-rss skips the checks
+of resident memory, which sanitizers inflate.
 """
 
 import argparse
@@ -59,7 +59,9 @@ class StalledCall:
         )
 
     def read_rest(self):
-        """Reads the rest of the response. Returns 'reset' or 'trailers', depending on how the call ends."""
+        """Reads the rest of the response. Returns 'reset' or 'trailers', depending on how the call
+        ends.
+        """
         for stream in 0, 1:
             self.socket.sendall(
                 http2.frame(http2.WINDOW_UPDATE, 0, stream, (1 << 30).to_bytes(4, 'big'))
@@ -112,8 +114,8 @@ class MemoryTest(FastTestCase):
         check_output(*load(member, 'fill', prefix, keys, value_bytes))
 
     def put_one_at_a_time(self, member, prefix, keys, puts):
-        """Makes at least `puts` puts, one after the other. This uses the most memory, because each put is then a batch
-        of its own and copies all index nodes from the root to its key.
+        """Makes at least `puts` puts, one after the other. This uses the most memory, because each
+        put is then a batch of its own and copies all index nodes from the root to its key.
         """
         end = revision(member) + puts
         writer = member.cluster.spawn(
@@ -220,7 +222,9 @@ class MemoryTest(FastTestCase):
         found = member.call(
             'kv/range', {'key': encode('large'), 'range_end': encode('largf'), 'limit': 39}
         )
-        self.assertEqual((len(found['kvs']), found['more'], found['count']), (39, True, '40'))
+        self.assertEqual(len(found['kvs']), 39)
+        self.assertIs(found['more'], True)
+        self.assertEqual(found['count'], '40')
         self.assertEqual(member.metric('mainstay_network_memory_refusals_total'), 0)
 
     def test_client_that_stops_sending_large_requests_does_not_block_others(self):

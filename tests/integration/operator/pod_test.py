@@ -1,4 +1,6 @@
-"""Tests `mainstayctl run-pod` with real members. The test plays the kubelet and the Kubernetes API."""
+"""Tests `mainstayctl run-pod` with real members. The test plays the kubelet and the Kubernetes
+API.
+"""
 
 import http.server
 import json
@@ -125,7 +127,9 @@ class PodTest(TestCase):
         )
 
     def wait(self, condition, running=()):
-        """Returns the first true result of `condition`. Until then, starts each pod in `running` whenever it does not run."""
+        """Returns the first true result of `condition`. Until then, starts each pod in `running`
+        whenever it does not run.
+        """
 
         def attempt():
             for n in running:
@@ -157,7 +161,9 @@ class PodTest(TestCase):
         return self.wait(lambda: self.try_ctl(n, *arguments))
 
     def scale(self, replicas):
-        """Scales like a StatefulSet, and waits until exactly its pods are voters. Returns the member list."""
+        """Scales like a StatefulSet, and waits until exactly its pods are voters. Returns the
+        member list.
+        """
 
         def settled():
             members = self.try_ctl(0, 'member', 'list')
@@ -209,13 +215,15 @@ class PodTest(TestCase):
             lambda: not (self.work / '0/data/member/log.incomplete').exists()
         )  # It may vote again.
 
-        # Pod 2 is down while the StatefulSet shrinks, and later returns with the volume of a removed member.
+        # Pod 2 is down while the StatefulSet shrinks, and later returns with the volume of a
+        # removed member.
         self.pods[2].kill()
         self.scale(1)
         self.scale(3)
         self.assert_value(2, 'kept')
 
-        # The cluster continues from pod 1. No quorum can form, so the annotation stays until pod 1 uses it.
+        # The cluster continues from pod 1. No quorum can form, so the annotation stays until pod 1
+        # uses it.
         self.stop_all()
         self.erase(0)
         self.api.record = self.api.record | {
@@ -304,7 +312,8 @@ class PodTest(TestCase):
         self.api.record = None
         self.flags = [f'--restore-command={binary("mainstayutl")},restore,--at=latest']
         self.variables['TMPDIR'] = str(self.work)
-        # The old volume has a quorum by itself, so it must not start before the restore has created the record.
+        # The old volume has a quorum by itself, so it must not start before the restore has created
+        # the record.
         self.api.replicas = 2
         self.flags.append(
             '--command-timeout=30s'
@@ -320,7 +329,8 @@ class PodTest(TestCase):
         self.assert_value(0, 'saved')
         self.assertTrue((self.work / '1/data/member').exists())
 
-        # The restore's settings can stay. They do not keep a pod with data from starting without the API.
+        # The restore's settings can stay. They do not keep a pod with data from starting without
+        # the API.
         self.stop_all()
         self.api.down = True
         self.launch(0).expect_log(READY)

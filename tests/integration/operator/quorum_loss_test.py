@@ -34,7 +34,9 @@ def recover(members, *arguments):
 
 class QuorumLossTest(FastTestCase):
     def plan(self, members, *arguments):
-        """Waits until the members have noticed the loss of their quorum, and returns the command's output."""
+        """Waits until the members have noticed the loss of their quorum, and returns the command's
+        output.
+        """
         return wait_until(
             lambda: recover(members, *arguments).stdout,
             lambda: recover(members, *arguments).stderr,
@@ -47,10 +49,13 @@ class QuorumLossTest(FastTestCase):
             lambda: recover(members, *arguments),
             interval=0.2,
         )
-        self.assertEqual((done.returncode, done.stdout), (1, ''))
+        self.assertEqual(done.returncode, 1)
+        self.assertEqual(done.stdout, '')
 
     def follow(self, plan, first):
-        """Performs the steps 1 to 3 of the plan on the member `first`. Returns the log of the commands."""
+        """Performs the steps 1 to 3 of the plan on the member `first`. Returns the log of the
+        commands.
+        """
         for member in first.cluster.members:
             member.stop()
         variables = {'DATA_DIR': first.dir, 'NAME': first.name, 'PEER_URL': first.peer_url}

@@ -29,7 +29,9 @@ def stats_of(member, method):
 
 class ClientCostTest(FastTestCase):
     def test_the_client_that_lists_all_keys_ranks_first(self):
-        """Fifty clients on five hosts send the same number of range requests. One of them requests all keys."""
+        """Fifty clients on five hosts send the same number of range requests. One of them requests
+        all keys.
+        """
         member = self.member('--client-cost-log-interval=1s')
         member.put(
             {f'/registry/pods/{i}': 'v' * 100000 for i in range(40)} | {'/registry/leases/a': 'v'}
@@ -84,10 +86,9 @@ class ClientCostTest(FastTestCase):
             )
 
         found = wait_until(watcher, member.log, interval=0.1)
-        self.assertEqual(
-            (found['method'], found['user'], found['prefix']),
-            ('/etcdserverpb.Watch/Watch', 'root', '/jobs/'),
-        )
+        self.assertEqual(found['method'], '/etcdserverpb.Watch/Watch')
+        self.assertEqual(found['user'], 'root')
+        self.assertEqual(found['prefix'], '/jobs/')
 
 
 class SlowRequestTest(FastTestCase):
@@ -104,20 +105,17 @@ class SlowRequestTest(FastTestCase):
         put = member.wait_for_entry(
             STATS, lambda line: line['request count'] == 1 and line['code'] == 'OK'
         )
-        self.assertEqual(
-            (put['level'], put['request content'], put['request size']),
-            ('warn', 'key:"/a" value_size:900000', 900008),
-        )
+        self.assertEqual(put['level'], 'warn')
+        self.assertEqual(put['request content'], 'key:"/a" value_size:900000')
+        self.assertEqual(put['request size'], 900008)
         self.assert_phases(put, 'queue', 'log-sync', 'apply')
         applied = leader.wait_for_entry(SLOW_APPLY, lambda line: line['remote'] == put['remote'])
-        self.assertEqual(
-            (applied['request'], applied['revision']), (put['request content'], put['revision'])
-        )
+        self.assertEqual(applied['request'], put['request content'])
+        self.assertEqual(applied['revision'], put['revision'])
         member.contents()
         read = member.wait_for_entry(STATS, lambda line: line['response size'] > 900000)
-        self.assertEqual(
-            (read['request content'], read['response count']), (r'key:"\x00" range_end:"\x00"', 1)
-        )
+        self.assertEqual(read['request content'], r'key:"\x00" range_end:"\x00"')
+        self.assertEqual(read['response count'], 1)
         self.assert_phases(read, 'queue', 'read-index', 'read', 'sending')
         member.wait_for_entry(
             SLOW_APPLY,
@@ -160,7 +158,8 @@ class SlowRequestTest(FastTestCase):
         token = member.call('auth/authenticate', {'name': 'root', 'password': 'hunter2'})['token']
         member.ctl('--auth-jwt-token', token, 'put', 'a', 'hunter2')
         put = stats_of(member, 'Put')
-        self.assertEqual((put['level'], put['user']), ('debug', 'root'))
+        self.assertEqual(put['level'], 'debug')
+        self.assertEqual(put['user'], 'root')
         self.assertIn(
             r'compare:<target:VALUE key:"\"\nkkk', stats_of(member, 'Txn')['request content']
         )

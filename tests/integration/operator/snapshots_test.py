@@ -1,4 +1,6 @@
-"""Tests the commands that read a snapshot, a compressed snapshot, or the data directory of a dead member."""
+"""Tests the commands that read a snapshot, a compressed snapshot, or the data directory of a dead
+member.
+"""
 
 import bz2
 import gzip
@@ -26,7 +28,8 @@ class SnapshotTest(FastTestCase):
     def restore_error(self, source, *flags):
         target = self.cluster(1).work / 'never'
         done = run('mainstayutl', 'snapshot', 'restore', source, '--data-dir', target, *flags)
-        self.assertEqual((done.returncode, target.exists()), (1, False), done.stderr)
+        self.assertEqual(done.returncode, 1, done.stderr)
+        self.assertFalse(target.exists(), done.stderr)
         return done.stderr.splitlines()[-1]
 
 
@@ -59,9 +62,8 @@ class SavedSnapshotTest(SnapshotTest):
         exact.put({'k': 'new'})
 
         bumped = self.restore_three(snapshot, '--bump-revision=1000', '--mark-compacted')
-        self.assertEqual(
-            (revision(bumped), bumped.contents()), (revision(source) + 1000, source.contents())
-        )
+        self.assertEqual(revision(bumped), revision(source) + 1000)
+        self.assertEqual(bumped.contents(), source.contents())
         # A client of the old cluster may have seen revisions that the snapshot lacks.
         self.assertIn(
             'required revision has been compacted',

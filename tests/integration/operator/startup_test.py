@@ -1,4 +1,6 @@
-"""Tests failed startups, members that wait for their peers, and TLS files that change while members run."""
+"""Tests failed startups, members that wait for their peers, and TLS files that change while members
+run.
+"""
 
 import contextlib
 import http.client

@@ -1,4 +1,6 @@
-"""Tests the interfaces that operators use: help, log messages, profiles and make-mirror. Also tests damage_store."""
+"""Tests the interfaces that operators use: help, log messages, profiles and make-mirror. Also tests
+damage_store.
+"""
 
 import concurrent.futures
 import gzip
@@ -237,9 +239,9 @@ class CommandLineTest(FastTestCase):
         failed = run(
             'mainstayctl', '--endpoints', source.address, 'make-mirror', '--rev=2', copy.address
         )
+        self.assertEqual(failed.returncode, 1)
         self.assertEqual(
-            (failed.returncode, failed.stderr),
-            (1, 'Error: etcdserver: mvcc: required revision has been compacted\n'),
+            failed.stderr, 'Error: etcdserver: mvcc: required revision has been compacted\n'
         )
         source.spawn_ctl(
             'make-mirror',

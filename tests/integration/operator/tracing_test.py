@@ -71,7 +71,9 @@ class ExportHandler(socketserver.StreamRequestHandler):
 
 
 class Collector(Background, socketserver.TCPServer):
-    """Collects spans. It responds only while `awake` is set, and fails the next exports with the codes in `errors`."""
+    """Collects spans. It responds only while `awake` is set, and fails the next exports with the
+    codes in `errors`.
+    """
 
     def __init__(self, path=None):
         self.address_family = socket.AF_UNIX if path else socket.AF_INET
@@ -188,13 +190,13 @@ class TracingTest(FastTestCase):
                 self.collector.named('etcdserverpb.' + method),
                 self.collector.named(name),
             )
-            self.assertEqual(
-                (server.kind, server.parent, server.attributes['rpc.method']), (2, '', server.name)
-            )
-            self.assertEqual(
-                (child.kind, child.trace, child.parent, child.attributes),
-                (1, server.trace, server.id, attributes),
-            )
+            self.assertEqual(server.kind, 2)
+            self.assertEqual(server.parent, '')
+            self.assertEqual(server.attributes['rpc.method'], server.name)
+            self.assertEqual(child.kind, 1)
+            self.assertEqual(child.trace, server.trace)
+            self.assertEqual(child.parent, server.id)
+            self.assertEqual(child.attributes, attributes)
             self.assertTrue(
                 server.began <= child.began <= child.ended <= server.ended, (server, child)
             )
@@ -225,7 +227,9 @@ class TracingTest(FastTestCase):
             member.stop()
             self.assertEqual([span.attributes['key'] for span in self.collector.named('put')], keys)
             server = self.collector.named('etcdserverpb.KV/Put')[0]
-            self.assertEqual((server.trace, server.parent, server.state), (TRACE, PARENT, 'a=b'))
+            self.assertEqual(server.trace, TRACE)
+            self.assertEqual(server.parent, PARENT)
+            self.assertEqual(server.state, 'a=b')
 
     def test_the_sampling_rate_is_per_million(self):
         member = self.start('--distributed-tracing-sampling-rate=250000')
@@ -267,7 +271,8 @@ class TracingTest(FastTestCase):
                 )
         dropped_while_full = spans_metric(member, 'dropped')
         self.collector.awake.set()
-        # Each request has two spans. The last, incomplete batch is left for the member to export when it stops.
+        # Each request has two spans. The last, incomplete batch is left for the member to export
+        # when it stops.
         wait_until(
             lambda: (
                 spans_metric(member, 'exported') + spans_metric(member, 'dropped')

@@ -1,4 +1,6 @@
-"""Tests `mainstayctl du` and `mainstayctl top`. tests/unit/api/admin/usage_test.cc tests their figures in detail."""
+"""Tests `mainstayctl du` and `mainstayctl top`. tests/unit/api/admin/usage_test.cc tests their
+figures in detail.
+"""
 
 import fcntl
 import json
@@ -155,7 +157,8 @@ class UsageTest(FastTestCase):
         )
         self.assertNotIn('The reads cover', second.ctl('top', '/registry/pods/'))
         traffic = json.loads(second.ctl('top', '/registry/', '--limit=1', '-w', 'json'))['traffic']
-        self.assertEqual((traffic['total']['reads'], len(traffic['reads'])), (13, 1))
+        self.assertEqual(traffic['total']['reads'], 13)
+        self.assertEqual(len(traffic['reads']), 1)
 
     def test_a_narrow_terminal_keeps_the_resource_of_a_long_key(self):
         member = self.member()

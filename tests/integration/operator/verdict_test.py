@@ -1,4 +1,6 @@
-"""Tests that `status`, `doctor`, `backup status` and the console name the same problems, and invent none."""
+"""Tests that `status`, `doctor`, `backup status` and the console name the same problems, and invent
+none.
+"""
 
 import contextlib
 import json
@@ -26,7 +28,9 @@ def member_id(member):
 
 
 class Firewall(Background, socketserver.ThreadingTCPServer):
-    """Stands in front of a member's peer port, and can refuse the connections from one other member."""
+    """Stands in front of a member's peer port, and can refuse the connections from one other
+    member.
+    """
 
     daemon_threads = True
     request_queue_size = 128
@@ -84,7 +88,9 @@ class VerdictTest(TestCase):
         )
 
     def expect(self, pattern):
-        """Waits for at most a minute until all views show a finding. `backup status` shows only those about backups."""
+        """Waits for at most a minute until all views show a finding. `backup status` shows only
+        those about backups.
+        """
         verdict, check = pattern.split()[:2]
         commands = ['doctor', 'status'] + ['backup status'] * check.startswith('backup')
 
@@ -228,7 +234,9 @@ class VerdictTest(TestCase):
         )
 
     def expect_no_problem_until(self, pattern):
-        """Waits until all voters are healthy. Then expects no warning and no failure, until `pattern` matches."""
+        """Waits until all voters are healthy. Then expects no warning and no failure, until
+        `pattern` matches.
+        """
 
         def settled():
             lines = self.view('doctor')

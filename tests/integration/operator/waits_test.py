@@ -36,7 +36,8 @@ class WaitsTest(FastTestCase):
             'keep-alive',
             '1',
         )
-        self.assertEqual((done.returncode, done.stdout), (2, ''))
+        self.assertEqual(done.returncode, 2)
+        self.assertEqual(done.stdout, '')
         self.assertIn('cannot renew the lease', done.stderr)
 
     def test_single_lease_requests_end_at_the_command_timeout(self):

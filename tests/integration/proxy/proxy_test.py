@@ -59,7 +59,9 @@ def first_response(port, path, request):
 
 
 def watched_keys(watcher, last):
-    """Waits until `mainstayctl watch` has printed a put of the key `last`. Returns the keys of all printed puts."""
+    """Waits until `mainstayctl watch` has printed a put of the key `last`. Returns the keys of all
+    printed puts.
+    """
     return re.findall(r'PUT\n(.*)', watcher.expect_log(f'PUT\n{last}\n'))
 
 
@@ -71,8 +73,8 @@ class ProxyTest(TestCase):
         return self.members[0]
 
     def proxy(self, *flags, kind='grpc-proxy', endpoints=None):
-        """Starts a proxy, stores its Process in self.running, and returns its port. PORT in a flag is replaced by
-        that port.
+        """Starts a proxy, stores its Process in self.running, and returns its port. PORT in a flag
+        is replaced by that port.
         """
         port = self.backend.reserve_port()
         endpoints = endpoints or ','.join(f'127.0.0.1:{m.port}' for m in self.members)
