@@ -48,13 +48,10 @@ def grpc_methods():
 
 
 def literals(pattern, *sources):
-    return sorted(
-        {
-            found
-            for source in sources
-            for found in re.findall(f'"{pattern}"', (ROOT / 'src/api' / source).read_text())
-        }
-    )
+    found = set()
+    for source in sources:
+        found.update(re.findall(f'"{pattern}"', (ROOT / 'src/api' / source).read_text()))
+    return sorted(found)
 
 
 METHODS = [method for method in grpc_methods() if not re.match(PUBLIC, method)]
@@ -77,19 +74,12 @@ def call_grpc(member, methods):
         connection.makefile('rb') as file,
         contextlib.closing(http2.HeaderDecoder()) as decoder,
     ):
-        connection.sendall(
-            http2.HANDSHAKE
-            + http2.frame(http2.WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, 'big'))
-            + b''.join(
-                http2.grpc_call(
-                    stream,
-                    method,
-                    GRPC_REQUESTS.get(method.split('/')[-1], b''),
-                    **{'client-api-version': '3.7'},
-                )
-                for stream, method in streams.items()
-            )
-        )
+        window = http2.frame(http2.WINDOW_UPDATE, 0, 0, (1 << 30).to_bytes(4, 'big'))
+        calls = b''
+        for stream, method in streams.items():
+            request = GRPC_REQUESTS.get(method.split('/')[-1], b'')
+            calls += http2.grpc_call(stream, method, request, **{'client-api-version': '3.7'})
+        connection.sendall(http2.HANDSHAKE + window + calls)
         while len(outcomes) < len(streams) and file.peek(1):
             kind, flags, stream, payload = http2.read_frame(file)
             fields = decoder.decode(payload) if kind == http2.HEADERS else {}
@@ -111,14 +101,11 @@ def call_http(member, path):
     try:
         if path.startswith('/'):
             return member.get(path)[1]
-        with member.begin_call(
-            path, JSON_REQUESTS.get(path.split('/')[-1], {})
-        ).getresponse() as response:
-            return (
-                'served'
-                if response.status == 200 and path != 'watch'
-                else response.readline().decode()
-            )
+        request = JSON_REQUESTS.get(path.split('/')[-1], {})
+        with member.begin_call(path, request).getresponse() as response:
+            if response.status == 200 and path != 'watch':
+                return 'served'
+            return response.readline().decode()
     except (ConnectionError, http.client.IncompleteRead):
         return CLOSED
 
@@ -151,17 +138,16 @@ class AnonymousTest(FastTestCase):
         member.headers = {}
         with concurrent.futures.ThreadPoolExecutor(len(ROUTES + HTTP_PATHS)) as pool:
             responses = {path: pool.submit(call_http, member, path) for path in ROUTES + HTTP_PATHS}
-            outcomes = call_grpc(member, METHODS) | {
-                route: responses[route].result() for route in ROUTES
-            }
-        self.assertFalse(
-            {
-                name: outcome[:200]
-                for name, outcome in outcomes.items()
-                if not re.search(reasons, outcome)
-            }
-        )
-        self.assertFalse([path for path in HTTP_PATHS if SECRET in responses[path].result()])
+            outcomes = call_grpc(member, METHODS)
+            outcomes |= {route: responses[route].result() for route in ROUTES}
+        not_refused = {
+            name: outcome[:200]
+            for name, outcome in outcomes.items()
+            if not re.search(reasons, outcome)
+        }
+        self.assertFalse(not_refused)
+        pages_with_the_secret = [path for path in HTTP_PATHS if SECRET in responses[path].result()]
+        self.assertFalse(pages_with_the_secret)
 
     def test_a_serving_member_refuses_every_method(self):
         self.assert_all_refused(*self.secured(1), DENIED)
@@ -237,12 +223,14 @@ class AnonymousTest(FastTestCase):
 
     def test_a_stopping_member_refuses_every_method(self):
         leader, follower = self.secured(2)
-        follower.pause()  # The leader now waits in vain for its successor, with its client port open.
+        # The leader will wait in vain for its successor, with its client port open.
+        follower.pause()
         leader.process.terminate()
         leader.expect_log('leadership transfer')
         self.assert_all_refused(
             leader,
-            f'{DENIED}|{CLOSED}|no leader|no connection available|leader changed|timed out|server stopped',
+            f'{DENIED}|{CLOSED}|no leader|no connection available|leader changed|timed out'
+            '|server stopped',
         )
 
 

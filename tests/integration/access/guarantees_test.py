@@ -18,6 +18,14 @@ def wait_for_watchers(member, count):
     )
 
 
+def applied_index(member):
+    return member.call('maintenance/status', {})['raftAppliedIndex']
+
+
+def wait_for_entry_after(member, index):
+    wait_until(lambda: applied_index(member) != index)
+
+
 class LockTest(FastTestCase):
     def hold(self, member):
         member.call('lease/grant', {'ID': 2, 'TTL': 600})
@@ -32,11 +40,9 @@ class LockTest(FastTestCase):
                 wait_for_watchers(member, 2)
                 retry = member.begin_call(path, {**NAME, 'lease': 2})
                 wait_for_watchers(member, 4)
-                index = member.call('maintenance/status', {})['raftAppliedIndex']
+                index = applied_index(member)
                 abandoned.close()
-                wait_until(
-                    lambda: member.call('maintenance/status', {})['raftAppliedIndex'] != index
-                )
+                wait_for_entry_after(member, index)
                 member.call('lock/unlock', {'key': encode('q/1')})
                 self.assertIn(encode('q/2'), retry.getresponse().read().decode())
                 self.assertEqual(member.contents(), {'q/2': ''})
@@ -51,11 +57,8 @@ class LockTest(FastTestCase):
         leader.call('lock/unlock', {'key': encode('q/1')})
         leader.call('lock/lock', {**NAME, 'lease': 2})
         frozen.resume()
-        wait_until(
-            lambda: re.search(
-                r'grpc_server_handled_total.*grpc_method="Lock".* 1\n', frozen.metrics()
-            )
-        )
+        lock_call_ended = r'grpc_server_handled_total.*grpc_method="Lock".* 1\n'
+        wait_until(lambda: re.search(lock_call_ended, frozen.metrics()))
         frozen.put({'later': ''})
         self.assertIn('q/2', leader.contents())
 
@@ -116,12 +119,11 @@ class LeaseTest(FastTestCase):
         )
 
     def test_a_leadership_transfer_passes_on_the_deadlines(self):
-        self.assert_deadlines_survive(
-            lambda leader, follower: leader.call(
-                'maintenance/transfer-leadership',
-                {'targetID': follower.call('maintenance/status', {})['header']['member_id']},
-            )
-        )
+        def transfer(leader, follower):
+            target = follower.call('maintenance/status', {})['header']['member_id']
+            leader.call('maintenance/transfer-leadership', {'targetID': target})
+
+        self.assert_deadlines_survive(transfer)
 
     def test_a_leader_that_shuts_down_passes_on_the_deadlines(self):
         self.assert_deadlines_survive(lambda leader, _: leader.stop())
@@ -148,12 +150,12 @@ class RangeEndTest(FastTestCase):
                 connection.sendall(
                     http2.HANDSHAKE + http2.grpc_call(1, f'/etcdserverpb.KV/{method}', request)
                 )
-                response = next(
-                    body
-                    for kind, _, _, body in iter(lambda: http2.read_frame(file), None)
-                    if kind == http2.DATA
-                )
-            self.assertEqual(b'requested' in response, not deletes, request)
+                frames = iter(lambda: http2.read_frame(file), None)
+                response = next(body for kind, _, _, body in frames if kind == http2.DATA)
+            if deletes:
+                self.assertNotIn(b'requested', response, request)
+            else:
+                self.assertIn(b'requested', response, request)
             self.assertNotIn(b'unrelated', response, request)
             self.assertEqual(list(member.contents()), ['b'] if deletes else ['a', 'b'], request)
 
@@ -167,18 +169,13 @@ class LoginTest(FastTestCase):
             socket.create_connection(('127.0.0.1', member.port), TIMEOUT_S) as connection,
             connection.makefile('rb') as file,
         ):
-            connection.sendall(
-                http2.HANDSHAKE
-                + b''.join(
-                    http2.grpc_call(
-                        stream, '/etcdserverpb.Auth/Authenticate', b'\x0a\x04root\x12\x06secret'
-                    )
-                    for stream in streams
-                )
-            )
+            login = '/etcdserverpb.Auth/Authenticate', b'\x0a\x04root\x12\x06secret'
+            calls = b''.join(http2.grpc_call(stream, *login) for stream in streams)
+            connection.sendall(http2.HANDSHAKE + calls)
             while len(order) < len(streams):
                 kind, _, stream, _ = http2.read_frame(file)
-                order += [stream] * (kind == http2.DATA)
+                if kind == http2.DATA:
+                    order.append(stream)
         self.assertLessEqual({streams[1], streams[-1]}, set(order[:10]))
 
 

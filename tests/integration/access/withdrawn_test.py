@@ -117,13 +117,8 @@ class WithdrawnTest(FastTestCase):
     def test_a_jwt_survives_an_unrelated_change_and_a_restart(self):
         self.start_with_jwt()
         self.server.call('auth/role/add', {'name': 'unrelated'})
-        self.server.restart(
-            *(
-                flag
-                for flag in map(str, self.server.process.args)
-                if flag.startswith('--auth-token')
-            )
-        )
+        flags = map(str, self.server.process.args)
+        self.server.restart(*(flag for flag in flags if flag.startswith('--auth-token')))
         self.assertIn('"TTL"', self.call('lease/grant', {'TTL': 60}))
 
     def test_an_observer_ends_with_its_permission(self):
@@ -171,12 +166,12 @@ class WithdrawnTest(FastTestCase):
                     if ':status' in fields:  # The download has begun, and flow control holds it up.
                         self.assertNotIn('grpc-status', fields)
                         self.server.call('auth/user/revoke', {'name': 'u', 'role': 'root'})
-                        connection.sendall(
-                            b''.join(
-                                http2.frame(http2.WINDOW_UPDATE, 0, i, (1 << 30).to_bytes(4, 'big'))
-                                for i in (0, 1)
-                            )
-                        )
+                        increment = (1 << 30).to_bytes(4, 'big')
+                        windows = [
+                            http2.frame(http2.WINDOW_UPDATE, 0, stream, increment)
+                            for stream in (0, 1)
+                        ]
+                        connection.sendall(b''.join(windows))
                 self.assertEqual(fields.get('grpc-message'), 'etcdserver: permission denied')
 
 

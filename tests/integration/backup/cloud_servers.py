@@ -24,11 +24,9 @@ from tests.integration.backup.s3_servers import (
     xml,
 )
 
-WEB_TOKEN, CONTAINER_TOKEN, METADATA_TOKEN = (
-    'hush-web/token+',
-    'hush-container-token',
-    'hush-metadata-token',
-)
+WEB_TOKEN = 'hush-web/token+'
+CONTAINER_TOKEN = 'hush-container-token'
+METADATA_TOKEN = 'hush-metadata-token'
 
 
 class Server(Background, http.server.ThreadingHTTPServer):
@@ -80,9 +78,8 @@ class Account(Server):
                 xml('Message', message),
                 xml('Region', self.region),
             )
-        if given != authorization(
-            request.command, request.path, signed, key_id, secret, f'{region}/{service}'
-        ):
+        scope = f'{region}/{service}'
+        if given != authorization(request.command, request.path, signed, key_id, secret, scope):
             return error(403, 'SignatureDoesNotMatch')
         if signed.get('x-amz-security-token') != token or key_id in self.expired:
             return error(400, 'ExpiredToken', f'The token {token} has expired.')
@@ -98,9 +95,9 @@ class Account(Server):
             for name in ('host', 'x-amz-date', 'x-amz-content-sha256', 'range')
             if name in request.headers
         }
-        path = (
-            f'/{BUCKET}{request.path}' if headers['host'].startswith(f'{BUCKET}.') else request.path
-        )
+        path = request.path
+        if headers['host'].startswith(f'{BUCKET}.'):
+            path = f'/{BUCKET}{path}'
         headers['host'] = 's3'
         headers['authorization'] = authorization(request.command, path, headers)
         return self.refusal(request, 's3') or exchange(
@@ -116,11 +113,9 @@ class CredentialServices(Handler):
         if self.command == 'POST':
             return self.sts(form)
         if self.path == '/container':
-            return (
-                self.document('container')
-                if self.headers['authorization'] == CONTAINER_TOKEN
-                else (401, '')
-            )
+            if self.headers['authorization'] != CONTAINER_TOKEN:
+                return 401, ''
+            return self.document('container')
         if (self.command, self.path) == ('PUT', '/latest/api/token'):
             return 200, METADATA_TOKEN
         if self.headers['x-aws-ec2-metadata-token'] != METADATA_TOKEN:
@@ -131,22 +126,16 @@ class CredentialServices(Handler):
         return 200, values[self.path.removeprefix('/latest/meta-data/')]
 
     def document(self, service):
-        return 200, json.dumps(
-            dict(
-                zip(
-                    ('AccessKeyId', 'SecretAccessKey', 'Token', 'Expiration'),
-                    self.server.issue(service),
-                )
-            )
-        )
+        names = 'AccessKeyId', 'SecretAccessKey', 'Token', 'Expiration'
+        return 200, json.dumps(dict(zip(names, self.server.issue(service), strict=True)))
 
     def sts(self, form):
         action = form['Action']
-        if (
-            self.server.refusal(self, 'sts')
-            if action == 'AssumeRole'
-            else form['WebIdentityToken'] != WEB_TOKEN
-        ):
+        if action == 'AssumeRole':
+            refused = self.server.refusal(self, 'sts')
+        else:
+            refused = form['WebIdentityToken'] != WEB_TOKEN
+        if refused:
             return 403, xml('ErrorResponse', error(403, 'AccessDenied')[1])
         fields = map(
             xml,
@@ -174,22 +163,17 @@ class ProxyHandler(Handler):
     def admit(self, host):
         """Returns the local port for `host`, or None if the request is refused."""
         self.server.seen.add((self.command, host))
-        return (
-            self.server.ports.get(host)
-            if self.headers['proxy-authorization'] == self.server.authorization
-            else None
-        )
+        if self.headers['proxy-authorization'] != self.server.authorization:
+            return None
+        return self.server.ports.get(host)
 
     def response(self):
         url, body = urllib.parse.urlsplit(self.path), self.read_body()
         port = self.admit(url.hostname)
-        return (
-            exchange(
-                port, self.command, self.path.split(url.netloc, 1)[1], body, dict(self.headers)
-            )
-            if port
-            else (407, '')
-        )
+        if not port:
+            return 407, ''
+        target = self.path.split(url.netloc, 1)[1]
+        return exchange(port, self.command, target, body, dict(self.headers))
 
     def do_CONNECT(self):
         port, self.close_connection = self.admit(self.path.removesuffix(':443')), True

@@ -27,9 +27,8 @@ SSE = 'x-amz-server-side-encryption'
 
 class CloudTest(S3TestCase):
     def setUp(self):
-        self.enterContext(
-            unittest.mock.patch.dict(os.environ)
-        )  # Members and tools inherit what a test sets.
+        # Members and tools inherit what a test sets.
+        self.enterContext(unittest.mock.patch.dict(os.environ))
         self.link, self.account = self.keep(FaultyLink(self.s3)), self.keep(Account())
         self.c = self.enterContext(BackupCluster(1))
         self.m = self.c.members[0]
@@ -52,11 +51,9 @@ class CloudTest(S3TestCase):
         self.link.fault = self.account.guard
 
     def assert_no_failures(self):
-        self.assertEqual(
-            [metric(self.m, f'failures_total{{step="{s}"}}') for s in ('backup', 'log', 'prune')],
-            [0] * 3,
-            self.m.log(),
-        )
+        for step in 'backup', 'log', 'prune':
+            failures = metric(self.m, f'failures_total{{step="{step}"}}')
+            self.assertEqual(failures, 0, f'the step "{step}" has failed\n{self.m.log()}')
 
     def assert_backups_work(self):
         """Starts the member, and checks that a backup and a later write can be restored."""
@@ -81,9 +78,12 @@ class CloudTest(S3TestCase):
 
     def test_credentials_that_are_always_rejected_cause_an_error_without_the_token(self):
         self.use_web_identity()
-        self.link.fault = lambda request: (self.account.expire_all(), self.account.guard(request))[
-            1
-        ]
+
+        def reject_as_expired(request):
+            self.account.expire_all()
+            return self.account.guard(request)
+
+        self.link.fault = reject_as_expired
         self.assertIn(
             'HTTP 400 ExpiredToken (The token (hidden) has expired.)', self.c.restore_error()
         )
@@ -107,7 +107,10 @@ class CloudTest(S3TestCase):
         self.c.wait_until_archived(self.m)
 
     def test_a_profile_assumes_a_role_with_the_containers_credentials(self):
-        config = f'[profile backup]\nrole_arn=r\ncredential_source=EcsContainer\nregion=eu-west-1\nendpoint_url={self.account.url}\n'
+        config = (
+            '[profile backup]\nrole_arn=r\ncredential_source=EcsContainer\nregion=eu-west-1\n'
+            f'endpoint_url={self.account.url}\n'
+        )
         os.environ.update(
             AWS_CONTAINER_CREDENTIALS_FULL_URI=f'{self.account.url}/container',
             AWS_PROFILE='backup',
@@ -165,10 +168,12 @@ class CloudTest(S3TestCase):
 
     def test_a_provider_that_serves_only_virtual_hosts(self):
         os.environ.update(KEYS)
-        self.link.fault = lambda r: (
-            not r.headers['host'].startswith(f'{BUCKET}.')
-            and refuse(r, 403, 'SecondLevelDomainForbidden')
-        )
+
+        def refuse_path_style(request):
+            if not request.headers['host'].startswith(f'{BUCKET}.'):
+                return refuse(request, 403, 'SecondLevelDomainForbidden')
+
+        self.link.fault = refuse_path_style
         self.c.configure(self.link.url.replace('127.0.0.1', 'localhost'))
         self.assertIn('add addressing=virtual to the backup URL', self.c.restore_error())
         self.c.configure(f'{self.c.url}&addressing=virtual')
@@ -179,18 +184,14 @@ class CloudTest(S3TestCase):
         encrypted = set()
 
         def policy(request):
-            creates = (
-                request.path.endswith('?uploads=')
-                or request.command == 'PUT'
-                and '?' not in request.path
-            )
-            if creates and request.headers[SSE] == 'AES256':
-                return encrypted.add(request.command)
-            return (
-                refuse(request, 403, 'AccessDenied')
-                if creates
-                else SSE in request.headers and refuse(request, 400, 'InvalidArgument')
-            )
+            begins_upload = request.path.endswith('?uploads=')
+            puts_object = request.command == 'PUT' and '?' not in request.path
+            if begins_upload or puts_object:
+                if request.headers[SSE] != 'AES256':
+                    return refuse(request, 403, 'AccessDenied')
+                encrypted.add(request.command)
+            elif SSE in request.headers:
+                return refuse(request, 400, 'InvalidArgument')
 
         self.link.fault = policy
         fill_before_backups(self.m, 6)
@@ -210,15 +211,11 @@ class CloudTest(S3TestCase):
 
         def policy(request):
             headers, key_field = request.headers, f'{SSE}-aws-kms-key-id'
-            allowed = (headers[SSE], headers[key_field]) == (
-                'aws:kms',
-                key,
-            ) and key_field in headers['authorization']
-            return (
-                self.account.guard(request)
-                if allowed or request.command != 'PUT'
-                else refuse(request, 403, 'AccessDenied')
-            )
+            names_key = headers[SSE] == 'aws:kms' and headers[key_field] == key
+            allowed = names_key and key_field in headers['authorization']
+            if request.command == 'PUT' and not allowed:
+                return refuse(request, 403, 'AccessDenied')
+            return self.account.guard(request)
 
         self.link.fault = policy
         self.c.configure(f'{self.link.url}&sse=aws:kms&sse-kms-key-id={key}')
@@ -226,9 +223,12 @@ class CloudTest(S3TestCase):
 
     def test_list_get_put_and_delete_are_enough(self):
         os.environ.update(KEYS)
-        self.link.fault = lambda r: (
-            r.command == 'GET' and 'uploads=' in r.path and error(403, 'AccessDenied')
-        )
+
+        def deny_listing_uploads(request):
+            if request.command == 'GET' and 'uploads=' in request.path:
+                return error(403, 'AccessDenied')
+
+        self.link.fault = deny_listing_uploads
         self.m.start('--backup-every=200ms', '--backup-keep=1s')
         wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
         self.assert_no_failures()

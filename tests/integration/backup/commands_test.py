@@ -5,6 +5,7 @@ refuse or delay requests.
 """
 
 import contextlib
+import functools
 import json
 import os
 import re
@@ -77,12 +78,12 @@ class CommandsTest(TestCase):
 
         def holder():
             code, status = report(member, 'status')
-            found = (
-                code == 0
-                and status['verdict'] == 'ok'
-                and next(m for m in self.c.members if m.name == status['lease_holder'])
-            )
-            return found and (len(self.c.members) == 1 or not found.is_leader()) and found
+            if code != 0 or status['verdict'] != 'ok':
+                return None
+            found = next(one for one in self.c.members if one.name == status['lease_holder'])
+            if len(self.c.members) > 1 and found.is_leader():
+                return None
+            return found
 
         return wait_until(holder, lambda: backup(member, 'status').stdout, interval=0.1)
 
@@ -101,7 +102,7 @@ class DirectoryTest(CommandsTest):
             member.put({member.name: 'written'})
             expected = state(member)
             code, made = report(member, 'now')
-            self.assertEqual(code, 0)
+            self.assertEqual(code, 0, made)
             self.assertEqual(made['revision'], expected[0])
             self.assertEqual(made['hash'], expected[2])
         self.assertEqual(self.c.restored_state('--backup', made['name']), expected)
@@ -114,7 +115,8 @@ class DirectoryTest(CommandsTest):
         )
         self.assertRegex(
             text,
-            rf'Next backup: +in (59|60)m.*\nArchived WAL: complete as of .* at revision {expected[0]}\n',
+            r'Next backup: +in (59|60)m.*\n'
+            rf'Archived WAL: complete as of .* at revision {expected[0]}\n',
         )
         self.assertRegex(text, rf'\nany moment .* \d+ to {expected[0]}\n')
         self.assertRegex(
@@ -122,7 +124,7 @@ class DirectoryTest(CommandsTest):
             rf'Read by: member m(.|\n)*\n{made["name"]} .* requested\n',
         )
         code, check = report(member, 'check')
-        self.assertEqual(code, 0)
+        self.assertEqual(code, 0, check)
         self.assertEqual(check['verdict'], 'ok')
         self.assertEqual([one['member'] for one in check['results']], ['m1', 'm2', 'm3'])
         self.assertEqual([one['check'] for one in check['results'][0]['report']['findings']], TESTS)
@@ -149,9 +151,12 @@ class DirectoryTest(CommandsTest):
         for key in 'abc':
             revisions.append(self.c.save(member, {key: '1'})[0])
         next(self.c.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
-        code, status = wait_until(
-            lambda: (seen := report(member, 'status'))[0] and seen, interval=0.2
-        )
+
+        def failed_status():
+            code, status = report(member, 'status')
+            return status if code != 0 else None
+
+        status = wait_until(failed_status, interval=0.2)
         self.assertEqual([span['to_revision'] for span in status['spans']], revisions[:1])
         self.assertIn(
             f'a restore reaches only revision {revisions[0]} of {revisions[2]}',
@@ -160,7 +165,7 @@ class DirectoryTest(CommandsTest):
 
         made = report(member, 'now')[1]
         code, status = report(member, 'status')
-        self.assertEqual(code, 0)
+        self.assertEqual(code, 0, status)
         self.assertEqual(status['spans'][1]['from_revision'], revisions[2])
         times = re.search(
             r'\nany moment +(\S+) +(\S+) .*\nnothing \(gap\) +\S+ +(\S+) ',
@@ -205,10 +210,8 @@ class DirectoryTest(CommandsTest):
             backup(member, 'list', '--env-file', self.c.work / 'settings').stdout,
             rf'\n{name} .* requested',
         )
-        old, recent = (
-            self.c.target / f'check-1000-{1:016x}',
-            self.c.target / f'check-4000000000-{1:016x}',
-        )
+        old = self.c.target / f'check-1000-{1:016x}'
+        recent = self.c.target / f'check-4000000000-{1:016x}'
         for directory in old, recent:
             directory.mkdir()
             (directory / 'small').touch()
@@ -220,11 +223,11 @@ class DirectoryTest(CommandsTest):
 
         self.c.key_file.write_text('77' * 32 + '\n')
         code, check = report(None, 'check', **variables)
-        self.assertEqual(code, 1)
+        self.assertEqual(code, 1, check)
         self.assertEqual(remarks(check['results'][0]), {'key': 'failure'})
         self.assertIn('needs a key that is not in the key file', str(check))
         code, check = report(None, 'check', '--backup-to', f'{self.c.url}/unmounted')
-        self.assertEqual(code, 1)
+        self.assertEqual(code, 1, check)
         self.assertEqual(
             remarks(check['results'][0]), {'list': 'failure', 'other tests': 'unknown'}
         )
@@ -237,7 +240,7 @@ class DirectoryTest(CommandsTest):
         (records / '000.json').write_text('{"content":{"supersedes":"00"}}')
         self.assertIn('000.json is damaged', self.c.restore_error())
         code, status = report(member, 'status')
-        self.assertEqual(code, 1)
+        self.assertEqual(code, 1, status)
         self.assertEqual(len(status['spans']), 1)
         self.assertRegex(status['problems'][0], 'without the backup lease: .*000.json is damaged')
         (records / '000.json').unlink()
@@ -254,7 +257,7 @@ class DirectoryTest(CommandsTest):
             one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current')
         )
         code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
-        self.assertEqual(code, 0)
+        self.assertEqual(code, 0, check)
         self.assertEqual(remarks(check['results'][0]), {'key': 'warning'})
         self.assertIn(f'backups of lineage {lineage} cannot be read', str(check))
         self.assertEqual(report(member, 'check')[1]['verdict'], 'ok')
@@ -282,6 +285,11 @@ def operation(request):
     return request.command.lower()
 
 
+def deny(denied):
+    """Returns a hook for FaultyLink that refuses the requests of one operation()."""
+    return lambda request: operation(request) == denied and refuse(request)
+
+
 class BucketTest(CommandsTest, S3TestCase):
     def prepare(self, size, link=FaultyLink):
         self.link = self.enterContext(contextlib.closing(link(self.s3)))
@@ -297,9 +305,13 @@ class BucketTest(CommandsTest, S3TestCase):
         that were forwarded.
         """
         forwarded = []
-        self.link.fault = lambda request: (
-            fault(request) or forwarded.append((request.command, request.path))
-        )
+
+        def record_unless_refused(request):
+            if response := fault(request):
+                return response
+            forwarded.append((request.command, request.path))
+
+        self.link.fault = record_unless_refused
         code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
         return code, check['results'][0], forwarded
 
@@ -335,34 +347,28 @@ class BucketTest(CommandsTest, S3TestCase):
             ('delete', 's3:DeleteObject', {'delete': 'warning', 'cleanup': 'warning'}),
         ]:
             with self.subTest(denied):
-                code, result, forwarded = self.check_locally(
-                    lambda request: operation(request) == denied and refuse(request)
-                )
-                self.assertEqual(code, int('failure' in expected.values()))
+                code, result, forwarded = self.check_locally(deny(denied))
+                self.assertEqual(code, 1 if 'failure' in expected.values() else 0, result)
                 self.assertEqual(remarks(result), expected)
-                self.assertIn(
-                    permission,
-                    next(
-                        one['summary']
-                        for one in result['report']['findings']
-                        if one['check'] == denied
-                    ),
-                )
+                findings = result['report']['findings']
+                summary = next(one['summary'] for one in findings if one['check'] == denied)
+                self.assertIn(permission, summary)
                 self.assertNotIn(SECRET, str(result))
                 self.assertNotIn(b'check-', self.s3.call('GET', '?uploads=')[1])
-                last = {
+                last_changes = {
                     path.split('?')[0]: command
                     for command, path in forwarded
                     if '/check-' in path and command != 'GET'
                 }
-                self.assertTrue(denied == 'delete' or set(last.values()) == {'DELETE'}, last)
+                if denied != 'delete':
+                    self.assertEqual(set(last_changes.values()), {'DELETE'}, last_changes)
 
     def test_the_commands_work_on_a_bucket_that_cannot_overwrite_or_delete(self):
         self.prepare(1, WriteOnceLink)
         (member,) = self.c.start()
         name = report(member, 'now')[1]['name']
         code, check = report(member, 'check')
-        self.assertEqual(code, 0)
+        self.assertEqual(code, 0, check)
         self.assertEqual(check['verdict'], 'ok')
         self.assertIn('a probe stays in check-', str(check))
         self.assertEqual([path.rsplit('/', 1)[1] for path in self.link.names('/check-')], ['small'])
@@ -373,7 +379,7 @@ class BucketTest(CommandsTest, S3TestCase):
 
         self.link.refusal = NO_REASON
         code, check = report(member, 'check')
-        self.assertEqual(code, 0)
+        self.assertEqual(code, 0, check)
         self.assertEqual(remarks(check['results'][0]), {'delete': 'warning', 'cleanup': 'warning'})
         self.assertIn('expected if the bucket is immutable', str(check))
 
@@ -394,20 +400,18 @@ class BucketTest(CommandsTest, S3TestCase):
         for command in later:
             command.expect_log(f'Waiting for {holder.name} to finish an earlier backup')
         holder.kill()
+
+        def waits_again(command):
+            return command.log().count('Waiting for m') > 1 and command.log().endswith('backup.\n')
+
         for command in first, *later:
-            wait_until(
-                lambda: (
-                    command.log().count('Waiting for m') > 1 and command.log().endswith('backup.\n')
-                ),
-                command.log,
-            )
+            wait_until(functools.partial(waits_again, command), command.log)
         release.set()
         for command in first, *later:
             self.assertEqual(command.process.wait(TIMEOUT_S), 0, command.log())
             self.assertIn(f'Revision: {revision}\n', command.log())
-        self.assertLess(
-            len({re.search('Backup: +(.*)', command.log())[1] for command in later}), len(later)
-        )
+        names = {re.search('Backup: +(.*)', command.log())[1] for command in later}
+        self.assertLess(len(names), len(later))
         self.assertIn(
             f'Not included: {holder.name} does not respond', backup(leader, 'check').stdout
         )
@@ -437,7 +441,10 @@ class BucketTest(CommandsTest, S3TestCase):
 
         def hide_lease_after_second_manifest(request):
             if re.search(r'/snapshots/.*\.json$', request.path):
-                {'PUT': manifests, 'DELETE': deleted}.get(request.command, []).append(request.path)
+                if request.command == 'PUT':
+                    manifests.append(request.path)
+                elif request.command == 'DELETE':
+                    deleted.append(request.path)
             return len(manifests) > 1 and request.path.endswith('/duty.json') and refuse(request)
 
         self.link.fault = hide_lease_after_second_manifest
@@ -469,7 +476,7 @@ class BucketTest(CommandsTest, S3TestCase):
 
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)
-        self.link.fault = lambda request: operation(request) == 'put' and refuse(request)
+        self.link.fault = deny('put')
         member = self.c.start()[0]
         failed = backup(member, 'now')
         self.assertEqual(failed.returncode, 1)
@@ -484,19 +491,21 @@ class BucketTest(CommandsTest, S3TestCase):
             'FAILURE.* no responding member holds the backup lease.*AccessDenied',
         )
         code, check = report(member, 'check')
-        self.assertEqual(code, 1)
+        self.assertEqual(code, 1, check)
         self.assertEqual([remarks(one)['put'] for one in check['results']], ['failure'] * 3)
 
         self.link.heal()
         self.wait_until_healthy(member)
-        self.link.fault = lambda request: (
-            operation(request) == 'put' and '.db.' in request.path and refuse(request)
-        )
+
+        def deny_snapshot_uploads(request):
+            if operation(request) == 'put' and '.db.' in request.path:
+                return refuse(request)
+
+        self.link.fault = deny_snapshot_uploads
         self.assertRegex(backup(member, 'now').stderr, r'failed to make the backup: .*AccessDenied')
         code, status = report(member, 'status')
-        self.assertRegex(
-            f'{code} {status["problems"][0]}', '^1 m. failed to make a backup .*AccessDenied'
-        )
+        self.assertEqual(code, 1, status)
+        self.assertRegex(status['problems'][0], '^m. failed to make a backup .*AccessDenied')
         self.link.heal()
         self.assertEqual(backup(member, 'now').returncode, 0)
         self.wait_until_healthy(member)
@@ -510,14 +519,15 @@ class BucketTest(CommandsTest, S3TestCase):
         self.wait_until_healthy(member)
         held, _ = self.hold(lambda request: operation(request) == 'list')
         code, status = report(member, 'status', '--timeout=100ms')
-        self.assertEqual(code, 0)
+        self.assertEqual(code, 0, status)
         self.assertEqual(status['lease_holder'], 'm1')
         self.assertEqual(status['last_backup']['revision'], 1)
         self.assertNotIn('problems', status)
         self.assertEqual(
             [one['summary'] for one in status['findings'] if one['verdict'] == 'unknown'],
             [
-                'what can be restored is unknown: --timeout has passed while waiting for m1 to list the target'
+                'what can be restored is unknown: '
+                '--timeout has passed while waiting for m1 to list the target'
             ],
         )
         wait_until(lambda: held)

@@ -30,7 +30,10 @@ from tests.harness.backups import BackupCluster, enable_auth, everything_on, met
 def replaced(path, content):
     """Temporarily replaces the content of the file, or deletes the file if `content` is None."""
     original = path.read_bytes()
-    path.unlink() if content is None else path.write_bytes(content)
+    if content is None:
+        path.unlink()
+    else:
+        path.write_bytes(content)
     yield
     path.write_bytes(original)
 
@@ -131,9 +134,8 @@ class OneMemberTest(TestCase):
         self.save({'k': 'archived'})
         m.stop()
         stored = everything_on(c.target)
-        self.assertEqual(
-            [text for text in (token, b'hunter2', b'archived') if text in stored], [b'archived']
-        )
+        found = [text for text in (token, b'hunter2', b'archived') if text in stored]
+        self.assertEqual(found, [b'archived'])
 
     def test_a_certificate_that_names_no_user_adds_nothing_to_the_wal(self):
         m, c = self.m, self.c
@@ -254,20 +256,21 @@ class OneMemberTest(TestCase):
                 '--bump-revision=1000',
                 '--mark-compacted',
             )
-        self.assertEqual(self.start()[:2], (revision + 1000, revision + 1000))
+        current, compacted, _ = self.start()
+        self.assertEqual(current, revision + 1000)
+        self.assertEqual(compacted, revision + 1000)
         c.utl('drill', '--from', c.url)
 
     def test_damaged_backup_files_are_reported_and_never_skipped(self):
         c = self.c
         self.start()
         states = [self.save({'k': str(i)}) for i in range(3)]
-        wait_until(
-            lambda: (
-                (lease := json.loads(self.files('duty.json')[0].read_text())['content'])['saved']
-                == lease['index']
-            ),
-            c.logs,
-        )
+
+        def lease_says_all_is_saved():
+            lease = json.loads(self.files('duty.json')[0].read_text())['content']
+            return lease['saved'] == lease['index']
+
+        wait_until(lease_says_all_is_saved, c.logs)
         self.m.stop()
         (snapshot, manifest), segments = self.files('snapshots/*'), self.files('log/*')[-3:]
         for path in snapshot, manifest, segments[1]:
@@ -434,10 +437,9 @@ class OneMemberTest(TestCase):
                 f'{first} in .*bootstrapped.*"m1".*revisions 1 to 2; 1 keys',
             )
         self.assertEqual(c.attempt('drill', '--from', c.url).returncode, 1)
-        self.assertEqual(
-            [c.restored_state('--lineage', one) for one in (first, second)], [old, new]
-        )
-        self.assertTrue(all(path.exists() for path in objects))
+        self.assertEqual(c.restored_state('--lineage', first), old)
+        self.assertEqual(c.restored_state('--lineage', second), new)
+        self.assertEqual([path for path in objects if not path.exists()], [])
 
     def test_the_only_snapshot_outlives_its_manifest_until_it_expires(self):
         self.start()
@@ -485,8 +487,14 @@ class OneMemberTest(TestCase):
         second = self.enterContext(Cluster(1))
         other, config = second.members[0], second.work / 'config.yaml'
         config.write_text(
-            f'data-dir: {other.dir}\nlisten-peer-urls: {other.peer_url}\nlisten-client-urls: http://{other.address}\n'
-            f'backup-to: {self.c.url}\nbackup-every: 2h\nbackup-log-every: 50ms\nbackup-keep: 1h 2d\nbackup-keep-log: 0\n'
+            f'data-dir: {other.dir}\n'
+            f'listen-peer-urls: {other.peer_url}\n'
+            f'listen-client-urls: http://{other.address}\n'
+            f'backup-to: {self.c.url}\n'
+            'backup-every: 2h\n'
+            'backup-log-every: 50ms\n'
+            'backup-keep: 1h 2d\n'
+            'backup-keep-log: 0\n'
         )
         other.start('--config-file', config)
         self.assertTrue(other.wait_for_log('made and verified a backup'))
@@ -544,19 +552,9 @@ class OneMemberTest(TestCase):
         self.assertTrue(m.wait_for_log('the CORRUPT alarm is raised'))
         m.stop()
         self.assertTrue(notes.exists())
-        self.assertIn(
-            f'hash {last[2]},',
-            c.utl(
-                'snapshot',
-                'unpack',
-                c.url,
-                c.work / 'db',
-                '--backup',
-                c.backups()[0],
-                '--at',
-                'latest',
-            ),
-        )
+        oldest_to_end = '--backup', c.backups()[0], '--at', 'latest'
+        output = c.utl('snapshot', 'unpack', c.url, c.work / 'db', *oldest_to_end)
+        self.assertIn(f'hash {last[2]},', output)
 
     def test_the_drill_repeats_checks_the_backup_age_and_cleans_up_when_killed(self):
         c = self.c
@@ -642,31 +640,18 @@ class ThreeMembersTest(TestCase):
         second = self.follower_with_backup_lease(others)
         first.resume()
         move = {'targetID': second.call('maintenance/status', {})['header']['member_id']}
-        wait_until(
-            lambda: any(
-                m.post('maintenance/transfer-leadership', move)[0] == 200 for m in c.members
-            ),
-            c.logs,
-        )
+
+        def move_through(member):
+            return member.post('maintenance/transfer-leadership', move)[0] == 200
+
+        wait_until(lambda: any(map(move_through, c.members)), c.logs)
         self.follower_with_backup_lease(c.members).put({'after': 'the move'})
         last = c.wait_until_archived(first)
         self.assertEqual(c.restored_state('--backup', c.backups()[0], '--at', 'latest'), last)
         c.kill()
-        plan = json.loads(
-            c.utl(
-                'restore',
-                '--from',
-                c.url,
-                '--at',
-                last[0],
-                '--bump-revision=0',
-                '--dry-run',
-                '--data-dir',
-                c.work / 'planned',
-                '-w',
-                'json',
-            )
-        )
+        source = '--from', c.url, '--at', last[0], '--bump-revision=0'
+        dry_run = '--dry-run', '--data-dir', c.work / 'planned', '-w', 'json'
+        plan = json.loads(c.utl('restore', *source, *dry_run))
         for member in c.members:
             shutil.rmtree(member.dir)
             c.utl('restore', '--from', c.url, '--plan', plan['plan'], *member.identity_flags())
@@ -687,18 +672,19 @@ class ThreeMembersTest(TestCase):
         # applied. Those entries remain in its WAL files, so they can still be archived.
         for member in others:
             member.stop()
-        away, (leader, third) = c.target.rename(c.work / 'away'), others
+        away = c.target.rename(c.work / 'away')
+        leader, third = others
         third.launch(*flags, '--backup-to=')
         leader.start(*flags)
         move = {'targetID': leader.call('maintenance/status', {})['header']['member_id']}
-        wait_until(
-            lambda: (
-                third.wait_ready()
-                and third.post('maintenance/transfer-leadership', move)
-                and leader.is_leader()
-            ),
-            c.logs,
-        )
+
+        def has_moved_leadership():
+            if not third.wait_ready():
+                return False
+            third.post('maintenance/transfer-leadership', move)
+            return leader.is_leader()
+
+        wait_until(has_moved_leadership, c.logs)
         behind.start(*flags)
         self.assertTrue(behind.wait_for_log('applied snapshot'))
         away.rename(c.target)

@@ -45,29 +45,26 @@ class Load:
                 'lease': rng.choice([0, 0, 0, 1, 2]),
             }
 
-        return rng.choice(
-            [('kv/put', put(key()))] * 5
-            + [
-                ('kv/deleterange', {'key': key(), 'range_end': rng.choice(['', key()])}),
-                (
-                    'kv/txn',
-                    {
-                        'compare': [
-                            {'key': key(), 'target': 'VERSION', 'result': 'GREATER', 'version': 1}
-                        ],
-                        'success': [
-                            {'request_delete_range': {'key': key()}},
-                            {'request_put': put(encode('t'))},
-                        ],
-                        'failure': [{'request_put': put(key())}, {'request_put': put(encode('f'))}],
-                    },
-                ),
-                ('lease/grant', {'ID': rng.choice([1, 2]), 'TTL': 99999}),
-                ('lease/revoke', {'ID': rng.choice([1, 2, 3])}),
-                ('auth/role/add', {'name': f'role{rng.randrange(9)}'}),
-                ('kv/compaction', {'revision': max(1, self.revision - rng.randrange(30))}),
-            ]
-        )
+        def txn():
+            return {
+                'compare': [{'key': key(), 'target': 'VERSION', 'result': 'GREATER', 'version': 1}],
+                'success': [
+                    {'request_delete_range': {'key': key()}},
+                    {'request_put': put(encode('t'))},
+                ],
+                'failure': [{'request_put': put(key())}, {'request_put': put(encode('f'))}],
+            }
+
+        puts = [('kv/put', put(key()))] * 5
+        others = [
+            ('kv/deleterange', {'key': key(), 'range_end': rng.choice(['', key()])}),
+            ('kv/txn', txn()),
+            ('lease/grant', {'ID': rng.choice([1, 2]), 'TTL': 99999}),
+            ('lease/revoke', {'ID': rng.choice([1, 2, 3])}),
+            ('auth/role/add', {'name': f'role{rng.randrange(9)}'}),
+            ('kv/compaction', {'revision': max(1, self.revision - rng.randrange(30))}),
+        ]
+        return rng.choice(puts + others)
 
     def observe(self):
         with contextlib.suppress(ConnectionError, http.client.HTTPException):
@@ -77,12 +74,12 @@ class Load:
         while not stop.wait(0.04):
             path, body = self.request()
             response = {}
-            with contextlib.suppress(
-                ConnectionError, http.client.HTTPException
-            ):  # Requests may fail; the state is read anyway.
+            # Requests may fail; the state is read anyway.
+            with contextlib.suppress(ConnectionError, http.client.HTTPException):
                 response = json.loads(self.rng.choice(self.cluster.members).post(path, body)[1])
             revision, compacted, digest = wait_until(self.observe, self.cluster.logs)
-            assert self.hashes.setdefault((revision, compacted), digest) == digest
+            known = self.hashes.setdefault((revision, compacted), digest)
+            assert known == digest, f'revision {revision} had the hash {known}, and now {digest}'
             if revision > self.revision and 'header' in response and path != 'kv/compaction':
                 self.written.append(revision)
             self.revision = revision
@@ -142,7 +139,8 @@ class Drill:
         ) as drill:
             wait_until(lambda: list(self.c.scratch.iterdir()), str)
             with contextlib.suppress(subprocess.TimeoutExpired):
-                assert False, f'the drill ended with {drill.wait(self.rng.random() / 2)}'
+                status = drill.wait(self.rng.random() / 2)
+                raise AssertionError(f'the drill ended with {status}')
             drill.kill()
         wait_until(lambda: not list(self.c.scratch.iterdir()), str)
 
@@ -167,9 +165,8 @@ class Drill:
             if len(dead) == 1 and self.rng.random() < 0.5:
                 wait_until(lambda: any(metric(member, 'on_duty') for member in c.running()), c.logs)
             for member in dead:
-                assert (
-                    member.process.returncode == -9 and 'but the store has' not in member.log()
-                ), member.log()
+                assert member.process.returncode == -9, member.log()
+                assert 'but the store has' not in member.log(), member.log()
                 member.launch()
             assert all(member.wait_ready() for member in dead), c.logs()
             self.wait_for_writes(loading)
@@ -179,11 +176,10 @@ class Drill:
         c.wait_until_archived(c.members[0])
         asked = self.rng.choice(load.written)
         revision, compacted, digest = c.restored_state('--at', asked)
-        assert (revision, digest) == (asked, load.hashes[asked, compacted]), (
-            asked,
-            revision,
-            compacted,
-            digest,
+        expected = load.hashes[asked, compacted]
+        assert revision == asked, f'a restore of revision {asked} gave revision {revision}'
+        assert digest == expected, (
+            f'revision {asked}, compacted at {compacted}, has the hash {digest}, not {expected}'
         )
         self.counts[fault.__name__] += 1
 
@@ -223,9 +219,8 @@ def main():
             access=('--backup-key-file', c.key_file),
         )
         drill = Drill(c, s3, link, o.seed)
-        revision, compacted, drill.load.hashes[revision, compacted] = c.wait_until_archived(
-            c.start()[0]
-        )
+        revision, compacted, digest = c.wait_until_archived(c.start()[0])
+        drill.load.hashes[revision, compacted] = digest
         faults = [
             drill.kill_member,
             drill.kill_backup,
@@ -234,15 +229,15 @@ def main():
             drill.kill_restore,
         ]
         for number in range(o.rounds):
-            fault = (
-                faults[number]
-                if number < len(faults)
-                else drill.rng.choices(faults, [3, 3, 3, 1, 1])[0]
-            )
+            if number < len(faults):
+                fault = faults[number]
+            else:
+                (fault,) = drill.rng.choices(faults, [3, 3, 3, 1, 1])
             print(f'round {number + 1}: {fault.__name__}', flush=True)
             drill.round(fault)
         print(
-            f'passed {o.rounds} rounds with seed {o.seed}, up to revision {drill.load.revision}: {dict(drill.counts)}'
+            f'passed {o.rounds} rounds with seed {o.seed}, '
+            f'up to revision {drill.load.revision}: {dict(drill.counts)}'
         )
         print(c.utl('snapshot', 'ls', '--backups', c.url))
 

@@ -84,12 +84,8 @@ class EtcdTest(TestCase):
             c.logs,
         )
         self.assertIn('runs etcd', others[0].try_ctl('quota', 'list').stderr)
-        wait_until(
-            lambda: re.search(
-                r'(?s)3 of 3 voters.*etcd 3.7.*etcd 3.7', mainstay.try_ctl('status').stdout
-            ),
-            c.logs,
-        )
+        all_voters = r'(?s)3 of 3 voters.*etcd 3.7.*etcd 3.7'
+        wait_until(lambda: re.search(all_voters, mainstay.try_ctl('status').stdout), c.logs)
         mainstay.ctl('quota', 'set', 'k', '--keys=1')
         mainstay.put({f'k{i}': 'v' * 1_000_000 for i in range(16)})
         self.assertIn(
@@ -106,7 +102,8 @@ class EtcdTest(TestCase):
 
     def test_backups_work_in_a_cluster_with_etcd_members(self):
         c = self.enterContext(BackupCluster(3))
-        (saver, *others), flags, c.flags = c.members, c.flags, []
+        saver, *others = c.members
+        flags, c.flags = c.flags, []
         for member in others:
             member.binary = ETCD
         start_together(others)

@@ -23,6 +23,25 @@ def failures(member):
     }
 
 
+def wait_for_undeleted_objects(member, matches):
+    wait_until(lambda: matches(metric(member, 'undeleted_objects')), member.log)
+
+
+def lose_each_first_response():
+    """Returns a hook for FaultyLink that forwards the first write to each path, but disconnects
+    instead of responding.
+    """
+    answered = set()
+
+    def lose_response(request):
+        if request.command in ('PUT', 'POST') and request.path not in answered:
+            answered.add(request.path)
+            request.forward()
+            raise ConnectionError
+
+    return lose_response
+
+
 class ImmutableTest(S3TestCase):
     def setUp(self):
         self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
@@ -32,6 +51,9 @@ class ImmutableTest(S3TestCase):
         c = self.enterContext(BackupCluster(size))
         c.configure(self.link.url, *flags, access=('--backup-key-file', c.key_file))
         return c
+
+    def wait_until_deleted(self, names, member):
+        wait_until(lambda: not names & set(self.link.names('/')), member.log)
 
     def test_the_lease_is_handed_over_without_a_gap_and_every_revision_is_restored(self):
         c = self.backup_cluster(3)
@@ -66,13 +88,13 @@ class ImmutableTest(S3TestCase):
                 self.assertEqual(self.link.names('/lease/'), [])
                 self.link.period = float('inf')
                 m.put({'a': '1'})
-                wait_until(lambda: metric(m, 'undeleted_objects') > 1, m.log)
+                wait_for_undeleted_objects(m, lambda count: count > 1)
                 self.assertEqual(c.wait_for_backup(m), c.restored_state())
                 locked = set(self.link.names('/lease/') + self.link.names('/snapshots/'))
                 self.link.period = 1
-                wait_until(lambda: not locked & set(self.link.names('/')), m.log)
+                self.wait_until_deleted(locked, m)
                 self.link.period = 0
-                wait_until(lambda: metric(m, 'undeleted_objects') == 0, m.log)
+                wait_for_undeleted_objects(m, lambda count: count == 0)
                 self.assertEqual(m.log().count('expired backups are still immutable'), 1)
                 self.assertEqual(m.log().count('the backup target is immutable'), 1)
                 self.assertIn(refusal[1], m.log())
@@ -87,9 +109,12 @@ class ImmutableTest(S3TestCase):
         c = self.backup_cluster(1)
         (m,) = c.start()
         c.wait_until_archived(m)
-        self.link.fault = lambda r: (
-            r.command == 'PUT' and '/log/' in r.path and r.read_body() and error(*NO_REASON)
-        )
+
+        def refuse_log_segments(request):
+            if request.command == 'PUT' and '/log/' in request.path and request.read_body():
+                return error(*NO_REASON)
+
+        self.link.fault = refuse_log_segments
         m.put({'k': 'v'})
         wait_until(lambda: failures(m).get('log', 0) > 2, m.log)
         m.kill()
@@ -111,21 +136,17 @@ class ImmutableTest(S3TestCase):
         for mebibytes in (0, 6):
             with self.subTest(mebibytes=mebibytes):
                 c = self.backup_cluster(1, refusal=ALIBABA)
-                m, answered = c.members[0], set()
+                m = c.members[0]
                 fill_before_backups(m, mebibytes)
-
-                def lose_response(request):
-                    if request.command in ('PUT', 'POST') and request.path not in answered:
-                        answered.add(request.path)
-                        request.forward()
-                        raise ConnectionError
-
-                self.link.fault = lose_response
+                self.link.fault = lose_each_first_response()
                 m.start()
                 c.wait_for_backup(m)
                 self.assertEqual(c.save(m, {'k': 'v'}), c.restored_state())
                 self.assertEqual(failures(m), {})
-                self.assertEqual(self.link.refused['POST'] > 0, mebibytes > 0)
+                if mebibytes > 0:  # Only a multipart upload uses POST.
+                    self.assertGreater(self.link.refused['POST'], 0)
+                else:
+                    self.assertEqual(self.link.refused['POST'], 0)
                 m.stop()
 
     def test_objects_that_fail_verification_stay_without_confusing_a_restore(self):
@@ -136,12 +157,8 @@ class ImmutableTest(S3TestCase):
             kind = request.path.rpartition('.')[2]
             if request.command == 'PUT' and kind in ('enc', 'log') and kind not in damaged:
                 damaged.add(kind)
-                self.assertEqual(
-                    self.s3.call(
-                        'PUT', request.path.removeprefix('/bucket'), request.read_body()[:-1]
-                    )[0],
-                    200,
-                )
+                path = request.path.removeprefix('/bucket')
+                self.assertEqual(self.s3.call('PUT', path, request.read_body()[:-1])[0], 200)
                 self.link.stored_at[request.path] = 0
                 return 200, b''
 

@@ -50,7 +50,8 @@ class OtherHostTest(TestCase):
         shutil.copytree(GLIBC, self.root / 'lib64', symlinks=True)
         self.write(
             'etc/nsswitch.conf',
-            'passwd: sss files\ngroup: sss files\nservices: sss files\nhosts: myhostname files dns\n',
+            'passwd: sss files\ngroup: sss files\nservices: sss files\n'
+            'hosts: myhostname files dns\n',
         )
         self.write('etc/resolv.conf', 'nameserver 127.0.0.1\nsearch cluster.test\n')
         self.write('etc/passwd', 'etcd:x:990:991::/:/sbin/nologin\n')
@@ -109,7 +110,7 @@ class OtherHostTest(TestCase):
         """Makes the members know each other only by name. Returns the directory of a client's
         certificate.
         """
-        for member, host in zip(self.c.members, HOSTS):
+        for member, host in zip(self.c.members, HOSTS, strict=False):
             listen = member.peer_url.replace('http:', 'https:')
             member.flags += [
                 '--certs-dir',
@@ -132,11 +133,8 @@ class OtherHostTest(TestCase):
         s3.start()
         certificate = self.public_certificate(HOSTS[3])
         shutil.copy(certificate, self.inside(RHEL_BUNDLE))
-        self.c.configure(
-            self.enterContext(contextlib.closing(FaultyLink(s3, certificate))).url.replace(
-                '127.0.0.1', HOSTS[3]
-            )
-        )
+        link = self.enterContext(contextlib.closing(FaultyLink(s3, certificate)))
+        self.c.configure(link.url.replace('127.0.0.1', HOSTS[3]))
         self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
 
     def public_certificate(self, *hosts):
@@ -163,10 +161,8 @@ class OtherHostTest(TestCase):
         for member in self.c.members:
             self.assertEqual(member.stop(), -signal.SIGTERM, member.log())
             shutil.rmtree(member.dir)
-        plan = re.search(
-            r'--plan (\S+)',
-            self.c.utl('restore', '--from', self.c.url, '--dry-run', *leader.identity_flags()),
-        )[1]
+        dry_run = self.c.utl('restore', '--from', self.c.url, '--dry-run', *leader.identity_flags())
+        plan = re.search(r'--plan (\S+)', dry_run)[1]
         for member in self.c.members:
             self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
         for member in self.c.start():
@@ -283,11 +279,8 @@ if __name__ == '__main__':
     if 'IN_OWN_NETWORK' not in os.environ:  # The DNS server needs port 53.
         os.execvp('unshare', ['unshare', '--net', 'env', 'IN_OWN_NETWORK=1', *sys.orig_argv])
     subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
-    for variable in (
-        'SSL_CERT_FILE',
-        'SSL_CERT_DIR',
-        'OPENSSL_CONF',
-    ):  # They name files outside the root directory.
+    # These variables name files outside the root directory.
+    for variable in 'SSL_CERT_FILE', 'SSL_CERT_DIR', 'OPENSSL_CONF':
         os.environ.pop(variable, None)
     GLIBC = pathlib.Path(sys.argv.pop(2))
     main()

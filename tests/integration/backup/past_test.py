@@ -39,6 +39,10 @@ def stored(kind, manager, spec, status=0, **metadata):
     )
 
 
+def controlled_pod(manager, spec):
+    return stored('Pod', manager, spec, ownerReferences=[{'uid': 'r'}])
+
+
 class PastTest(TestCase):
     def setUp(self):
         self.c = self.enterContext(BackupCluster(1))
@@ -67,9 +71,8 @@ class PastTest(TestCase):
         listed = json.loads(
             self.ctl('history', '-w', 'json', f'--search-for={TIMEOUT_S}s', *arguments).stdout
         )
-        return [{**row, 'read_revision': 0} for row in listed.get('revisions', [])], ' '.join(
-            listed.get('notes', [])
-        )
+        rows = [{**row, 'read_revision': 0} for row in listed.get('revisions', [])]
+        return rows, ' '.join(listed.get('notes', []))
 
     def test_a_compaction_at_any_revision_changes_no_answer(self):
         self.start('--backup-key-file', os.path.relpath(self.c.key_file))
@@ -93,22 +96,18 @@ class PastTest(TestCase):
             )
 
         expected = answers()
-        self.assertEqual(
-            [[row['revision'] for row in rows] for rows, _ in expected[:2]],
-            [[7, 6, 5, 4, 2], [7, 6, 5, 4]],
-        )
+        (key_rows, _), (namespace_rows, _), _ = expected
+        self.assertEqual([row['revision'] for row in key_rows], [7, 6, 5, 4, 2])
+        self.assertEqual([row['revision'] for row in namespace_rows], [7, 6, 5, 4])
         for revision in range(3, 8):
             self.m.call('kv/compaction', {'revision': revision})
             self.assertEqual(answers(), expected, revision)
-        self.assertEqual(
-            self.history(WEB, '--limit=2'),
-            (expected[0][0][:2], 'There are older revisions. Add --until=5 to list them.'),
-        )
-        self.assertEqual(self.history(WEB, '--until=5')[0], expected[0][0][2:])
+        rows, notes = self.history(WEB, '--limit=2')
+        self.assertEqual(rows, key_rows[:2])
+        self.assertEqual(notes, 'There are older revisions. Add --until=5 to list them.')
+        self.assertEqual(self.history(WEB, '--until=5')[0], key_rows[2:])
         self.assertIn('Add --until=4 to go on', self.history(WEB, '--search-for=1ns')[1])
-        self.assertEqual(
-            self.history('deploy/web', '-n', 'shop', '--since', then)[0], expected[0][0][:4]
-        )
+        self.assertEqual(self.history('deploy/web', '-n', 'shop', '--since', then)[0], key_rows[:4])
         self.assertIn('-one\n+four\n', self.ctl('history', WEB, '--since', then).stdout)
 
         for segment in self.c.target.glob('*/log/*'):
@@ -119,7 +118,8 @@ class PastTest(TestCase):
             [(7, True), (4, False), (2, False)],
         )
         self.assertIn('lacks revisions 5 to 7', notes)
-        self.assertEqual((done := self.ctl('get', WEB, '--at=6', code=1)).stdout, '')
+        done = self.ctl('get', WEB, '--at=6', code=1)
+        self.assertEqual(done.stdout, '')
         self.assertNotIn('--revision', done.stderr)
         for flags in (), ('--from=file:///missing',):
             self.assertIn(
@@ -130,13 +130,7 @@ class PastTest(TestCase):
     def test_what_a_person_may_have_done_is_listed(self):
         self.start()
         for manager in 'kube-controller-manager', 'k9s':
-            self.m.put(
-                {
-                    '/registry/pods/shop/p': stored(
-                        'Pod', manager, {'image': manager}, ownerReferences=[{'uid': 'r'}]
-                    )
-                }
-            )
+            self.m.put({'/registry/pods/shop/p': controlled_pod(manager, {'image': manager})})
         self.m.ctl('del', '/registry/pods/shop/p')
         self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [4, 3])
         self.assertIn('shopp does not exist', self.ctl('history', '-n', 'shopp', code=1).stderr)
@@ -156,18 +150,11 @@ class PastTest(TestCase):
         )
         self.m.put({key: stored('ConfigMap', 'kubectl', {'mode': 'bad'})})
         for n in range(200):
-            self.m.put(
-                {
-                    f'/registry/pods/shop/{n}': stored(
-                        'Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}]
-                    )
-                }
-            )
+            self.m.put({f'/registry/pods/shop/{n}': controlled_pod('kubelet', {})})
         self.m.ctl('del', '--prefix', '/registry/pods/')
         for flags in ('-n', 'shop'), ('-A',), ('--since=1d',), ('--since', '5m ago'), ():
-            self.assertRegex(
-                listed := self.ctl('history', *flags).stdout, '(.* deleted\n){3}4 .* good -> bad'
-            )
+            listed = self.ctl('history', *flags).stdout
+            self.assertRegex(listed, '(.* deleted\n){3}4 .* good -> bad')
         self.assertIn(
             '-n default does not exist', self.ctl('history', 'cm/settings', code=1).stderr
         )
@@ -183,21 +170,15 @@ class PastTest(TestCase):
         for n, manager in enumerate(['helm', 'kubectl'] + ['kube-controller-manager'] * 120):
             self.m.put({WEB: stored('Deployment', manager, {'replicas': n})})
         for n in range(2):  # `revert` refuses this kind.
-            self.m.put(
-                {
-                    f'/registry/kubeovn.io/ips/{"x" * 60}': stored('IP', 'ovn', {'n': n}).replace(
-                        '"v1"', '"kubeovn.io/v1"'
-                    )
-                }
-            )
+            value = stored('IP', 'ovn', {'n': n}).replace('"v1"', '"kubeovn.io/v1"')
+            self.m.put({f'/registry/kubeovn.io/ips/{"x" * 60}': value})
         self.assertRegex(
             self.ctl('history').stdout,
             '(?s)-w table.*busy keys.*revision 3 and all later changes: .* deploy/web',
         )
         self.assertIn('x' * 60, self.ctl('history', '-w=table').stdout)
-        self.assertEqual(
-            [len(self.history('--limit=200', *flags)[0]) for flags in ((), ('--all',))], [14, 124]
-        )
+        self.assertEqual(len(self.history('--limit=200')[0]), 14)
+        self.assertEqual(len(self.history('--limit=200', '--all')[0]), 124)
         self.m.put({WEB: 'edited'})
         self.compact()
         self.assertNotIn('To undo', self.ctl('history', WEB, '--search-for=0').stdout)
@@ -206,7 +187,8 @@ class PastTest(TestCase):
         self.start()
         for resource, manager in (
             ('services/endpoints', 'kubectl'),
-            *((r, 'k3s') for r in ('services/endpoints', 'endpointslices')),
+            ('services/endpoints', 'k3s'),
+            ('endpointslices', 'k3s'),
         ):
             for spec in {'a': 1, 'b': 2}, {'a': 1}:
                 self.m.put(
@@ -227,9 +209,8 @@ class PastTest(TestCase):
         )
         variables = {'ETCDCTL_INSECURE_DISCOVERY': 'false'}  # The same flag would conflict with it.
         for undo in 'revert', 'undelete':
-            suggested = self.ctl('history', 'k', *flags, **variables).stdout.partition(
-                'mainstayctl'
-            )[2]
+            output = self.ctl('history', 'k', *flags, **variables).stdout
+            suggested = output.partition('mainstayctl')[2]
             self.assertRegex(suggested, f'^ {undo} k .*--user=root ')
             done = run(
                 'mainstayctl',
@@ -253,14 +234,14 @@ class PastTest(TestCase):
         self.m.put(
             {WEB: stored('Widget', 'kapp', spec, annotations={'kapp.k14s.io/original': manifest})}
         )
-        self.assertNotIn('hunter', diff := self.ctl('history', WEB, '--diff').stdout)
+        diff = self.ctl('history', WEB, '--diff').stdout
+        self.assertNotIn('hunter', diff)
         self.assertIn('shown', diff)
 
     def test_the_listed_time_of_a_write_selects_that_write(self):
         self.start()
-        self.m.restart(
-            '--backup-to='
-        )  # A segment that began during the write would give it a later time.
+        # A segment that began during the write would give it a later time.
+        self.m.restart('--backup-to=')
         self.m.put({'k': 'one'})
         listed = self.ctl('history', 'k').stdout.splitlines()[-1].split()[1]
         self.m.put({'k': 'two'})
@@ -279,9 +260,7 @@ class PastTest(TestCase):
         self.m.put(
             {
                 '/registry/example.com/widgets/shop/w\x1b': stored('Widget', 'argo', {}),
-                '/registry/pods/shop/p': stored(
-                    'Pod', 'kubelet', {}, ownerReferences=[{'uid': 'r'}]
-                ),
+                '/registry/pods/shop/p': controlled_pod('kubelet', {}),
                 '/registry/events/shop/e': 'e',
                 '/registry/leases/shop/l': 'l',
                 '/registry/secrets/shops/s': 's',
@@ -370,9 +349,11 @@ class PastTest(TestCase):
         # A killed command leaves no decrypted data behind.
         resume = threading.Event()
         self.addCleanup(resume.set)
-        link.fault = lambda request: (
-            any(self.c.scratch.glob('*/backup.store')) and not resume.wait(TIMEOUT_S)
-        )
+
+        def hang_once_data_is_unpacked(request):
+            return any(self.c.scratch.glob('*/backup.store')) and not resume.wait(TIMEOUT_S)
+
+        link.fault = hang_once_data_is_unpacked
         command = self.m.spawn_ctl('get', 'k', '--at=2', '--scratch-dir', self.c.scratch)
         wait_until(lambda: any(self.c.scratch.glob('*/backup.store')))
         command.process.send_signal(signal.SIGKILL)
@@ -383,11 +364,8 @@ class PastTest(TestCase):
         self.m.put({'k': 'old'})
         self.m.ctl('del', 'k')
         self.compact()
-        remote = (
-            '--backup-credentials-file=',
-            '--backup-key-file',
-            self.c.key_file,
-        )  # The first flag rules out the local member.
+        # The first flag rules out the local member.
+        remote = '--backup-credentials-file=', '--backup-key-file', self.c.key_file
         self.assertIn(
             'or give --backup-key-file', self.ctl('get', 'k', '--at=2', remote[0], code=1).stderr
         )
@@ -408,7 +386,8 @@ class PastTest(TestCase):
     def test_root_reads_a_key_only_with_the_rights_of_the_member(self):
         wrapper = self.c.work / 'mainstay'
         wrapper.write_text(
-            f'#!/bin/sh\nexec setpriv --reuid=65534 --regid=65534 --groups=7 /proc/self/fd/9 "$@" 9<"{self.m.binary}"\n'
+            '#!/bin/sh\nexec setpriv --reuid=65534 --regid=65534 --groups=7 '
+            f'/proc/self/fd/9 "$@" 9<"{self.m.binary}"\n'
         )
         for path in (wrapper, self.c.work, self.c.target):
             path.chmod(0o777)
@@ -447,7 +426,8 @@ class PastTest(TestCase):
 
         if not os.path.exists(f'/proc/{self.m.process.pid}/root'):
             self.skipTest('root lacks CAP_SYS_PTRACE')
-        self.assertEqual((done := get()).stdout, 'k\nold\n', done)
+        done = get()
+        self.assertEqual(done.stdout, 'k\nold\n', done)
         (note,) = (
             path
             for path in glob.glob(f'/proc/{self.m.process.pid}/fd/*')

@@ -209,11 +209,13 @@ class OneMemberTest(RestoreTestCase):
         self.assertNotIn('restored snapshot', done.stderr)
         self.assertRegex(
             done.stdout,
-            f'(?s)^Restored member m1.*revision 2 of.*Starts at +revision {BUMP + 2},.*m1 at {m.peer_url}.*'
-            f'{m.dir}, owned by.*Start the member',
+            f'(?s)^Restored member m1.*revision 2 of.*Starts at +revision {BUMP + 2},.*'
+            f'm1 at {m.peer_url}.*{m.dir}, owned by.*Start the member',
         )
         m.start()
-        self.assertEqual(state(m)[:2], (BUMP + 2, BUMP + 2))
+        revision, compacted, _ = state(m)
+        self.assertEqual(revision, BUMP + 2)
+        self.assertEqual(compacted, BUMP + 2)
         self.assertEqual(m.contents(), {'k': 'v'})
 
     def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
@@ -291,19 +293,15 @@ class OneMemberTest(RestoreTestCase):
             done = self.attempt(
                 'restore', '--dry-run', '--data-dir', directory, ETCD_DATA_DIR=str(data)
             )
-            self.assertEqual(f'--data-dir is not {data}' in done.stderr, warns)
+            self.assertEqual(f'--data-dir is not {data}' in done.stderr, warns, done.stderr)
         self.utl('restore', ETCD_DATA_DIR=str(data), ETCD_WAL_DIR=str(wal))
-        self.assertTrue((data / 'member').exists() and list(wal.glob('*.wal')))
+        self.assertTrue((data / 'member').exists())
+        self.assertNotEqual(list(wal.glob('*.wal')), [])
 
     def kill_before_the_download(self, directory):
         os.mkfifo(self.c.work / 'never')
-        with subprocess.Popen(
-            [
-                *self.c.command('restore', '--from', self.c.url, '--data-dir', directory),
-                '--backup-key-file',
-                self.c.work / 'never',
-            ]
-        ) as process:
+        restore = self.c.command('restore', '--from', self.c.url, '--data-dir', directory)
+        with subprocess.Popen([*restore, '--backup-key-file', self.c.work / 'never']) as process:
             try:
                 wait_until((directory / 'member.part').exists, str)
             finally:
@@ -407,7 +405,8 @@ class OneMemberTest(RestoreTestCase):
     def test_root_writes_as_the_owner_of_the_parent_also_after_an_interruption(self):
         home = self.home_of_service()
         self.error('restore', '--data-dir', home / 'new/data/', '--at=99')
-        self.assertEqual([*home.iterdir(), *self.c.scratch.iterdir()], [])
+        self.assertEqual(list(home.iterdir()), [])
+        self.assertEqual(list(self.c.scratch.iterdir()), [])
         self.kill_before_the_download(home / 'new/data')
         self.assertIn(
             'owned by 4242',
@@ -447,9 +446,11 @@ class OneMemberTest(RestoreTestCase):
                     home / 'data',
                     *(['--wal-dir', home / link] if link == 'wal' else []),
                 )
-                found = done.returncode, victim.stat().st_uid, os.listdir(victim)
+                owner, left = victim.stat().st_uid, os.listdir(victim)
                 subprocess.run(['rm', '-r', victim, *home.iterdir()], check=True)
-                self.assertEqual(found, (1, 0, names), done.stderr)
+                self.assertEqual(done.returncode, 1, done.stderr)
+                self.assertEqual(owner, 0, done.stderr)
+                self.assertEqual(left, names, done.stderr)
 
     def test_snapshot_restore_warns_about_kubernetes_data_without_a_bump(self):
         def warns(name, *flags):
@@ -463,13 +464,8 @@ class OneMemberTest(RestoreTestCase):
         self.m.put({'/tenant/namespaces/default': 'k8s\0'})
         self.assertTrue(warns('tenant'))
         self.m.ctl('del', '/tenant/namespaces/default')
-        self.m.call(
-            'kv/compaction',
-            {
-                'revision': self.m.call('maintenance/status', {})['header']['revision'],
-                'physical': True,
-            },
-        )
+        revision = self.m.call('maintenance/status', {})['header']['revision']
+        self.m.call('kv/compaction', {'revision': revision, 'physical': True})
         self.m.put({'/registry/namespaces/default': 'v'})
         self.assertTrue(warns('plain'))
         self.assertFalse(warns('bumped', '--bump-revision=1000', '--mark-compacted'))
@@ -483,20 +479,17 @@ class ThreeMembersTest(RestoreTestCase):
         revision = self.save({'k': 'planned'})[0]
         # Only m1 has the token, as if the others had joined later.
         for member in c.members:
-            self.env_file(
-                member,
-                'ETCD_INITIAL_CLUSTER_TOKEN=a token'
-                if member is self.m
-                else 'ETCD_INITIAL_CLUSTER=stale',
-            )
+            if member is self.m:
+                self.env_file(member, 'ETCD_INITIAL_CLUSTER_TOKEN=a token')
+            else:
+                self.env_file(member, 'ETCD_INITIAL_CLUSTER=stale')
         commands = re.findall(
             'mainstayutl (restore --plan .*)', self.utl('restore', '--env-file=m1.env', '--dry-run')
         )
         for command in commands:
             self.assertIn('Nothing was written', self.utl(*shlex.split(command), '--dry-run'))
-        self.m.call(
-            'lease/grant', {'ID': 7, 'TTL': 900}
-        )  # This changes the state, but not the revision.
+        # This changes the state, but not the revision.
+        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
         self.m.call('kv/put', {'key': encode('k'), 'value': encode('later')})
         c.wait_until_archived(self.m)
         self.lose_all_members()

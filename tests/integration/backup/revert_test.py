@@ -26,6 +26,12 @@ def secret(password):
     )
 
 
+def node(cidr):
+    return (
+        b'k8s\0' + field(1, field(1, 'v1') + field(2, 'Node')) + field(2, field(2, field(1, cidr)))
+    )
+
+
 def widget(**metadata):
     return b'{"kind":"Widget",' + custom('u', **metadata)[1:]
 
@@ -77,7 +83,8 @@ class RevertTest(UndeleteTestCase):
             self.put(meanwhile)
             os.write(keyboard, answer)
             command.expect_log(message)
-            os.close(keyboard), os.close(terminal)
+            os.close(keyboard)
+            os.close(terminal)
             self.assertEqual(self.values()['/a'], value)
 
     def test_a_secret_comes_from_the_backups_and_is_not_shown(self):
@@ -98,7 +105,8 @@ class RevertTest(UndeleteTestCase):
             lambda name, data: f'k8s:enc:aesgcm:v1:{name}:{data}'.encode(),
             lambda name, data: b'k8s:enc:kms:v2:plugin:' + field(1, data) + field(2, name),
         ):
-            self.revert(*(target := self.edit(key, seal('k1', 'good'), seal('k1', 'bad'))), '--yes')
+            target = self.edit(key, seal('k1', 'good'), seal('k1', 'bad'))
+            self.revert(*target, '--yes')
             self.assertEqual(self.values()[key], seal('k1', 'good'))
             for name in 'k2', 'k1':
                 self.put({key: seal(name, 'rotated')})
@@ -109,22 +117,13 @@ class RevertTest(UndeleteTestCase):
         damaged = self.edit(key, 'k8s:enc:aesgcm:v1:k1:good\n', 'k8s:enc:aesgcm:v1:k1:good')
         self.put({key: 'k8s:enc:aesgcm:v1:k1:edited'})
         self.assertIn('is damaged', self.revert(*damaged, '--yes', code=1))
-        self.assertIn(
-            'does not name',
-            self.revert(
-                *self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b'), '--yes', code=1
-            ),
-        )
+        target = self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b')
+        self.assertIn('does not name', self.revert(*target, '--yes', code=1))
 
     def test_a_piped_value_is_repaired(self):
         self.start()
         key = '/registry/minions/a'
-        old, good = (
-            b'k8s\0'
-            + field(1, field(1, 'v1') + field(2, 'Node'))
-            + field(2, field(2, field(1, cidr)))
-            for cidr in 'ab'
-        )
+        old, good = node('a'), node('b')
         for damaged in (
             old + b'\n',
             key.encode() + b'\n' + old + b'\n',
@@ -155,11 +154,11 @@ class RevertTest(UndeleteTestCase):
             self.revert(*self.edit(key, guarded, widget(labels={'a': 'b'})), '--yes'),
             'finalizers differ too.*bypasses the validation',
         )
-        blocks = [
-            b'{"apiVersion":"crd.projectcalico.org/v1","kind":"IPAMBlock","metadata":{"uid":"u","generation":%d},"spec":%d}'
-            % (n, n)
-            for n in (1, 2)
-        ]
+        template = (
+            b'{"apiVersion":"crd.projectcalico.org/v1","kind":"IPAMBlock",'
+            b'"metadata":{"uid":"u","generation":%d},"spec":%d}'
+        )
+        blocks = [template % (n, n) for n in (1, 2)]
         self.assertIn('records allocations', self.revert(*self.edit(key, *blocks), '--yes', code=1))
         self.assertRegex(
             self.revert(*self.edit('/other/a', *blocks), '--dry-run'),
@@ -179,7 +178,8 @@ class RevertTest(UndeleteTestCase):
         before = self.values()
         for reason, target in cases.items():
             for mode in '--dry-run', '--yes':
-                self.assertIn(reason, output := self.revert(*target, mode, code=1))
+                output = self.revert(*target, mode, code=1)
+                self.assertIn(reason, output)
                 self.assertNotIn('\x1b', output)
         self.assertEqual(self.values(), before)
         self.revert(*self.edit('/app/a', custom('longer'), custom('b')), '--yes')

@@ -40,18 +40,22 @@ def authorization(
             method,
             path,
             '&'.join(sorted(query.split('&'))),
-            *(f'{n}:{headers[n]}' for n in names),
+            *(f'{name}:{headers[name]}' for name in names),
             '',
             ';'.join(names),
             headers['x-amz-content-sha256'],
         ]
     )
     scope = headers['x-amz-date'][:8] + f'/{region_and_service}/aws4_request'
-    statement = f'AWS4-HMAC-SHA256\n{headers["x-amz-date"]}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}'
+    digest = hashlib.sha256(canonical.encode()).hexdigest()
+    statement = f'AWS4-HMAC-SHA256\n{headers["x-amz-date"]}\n{scope}\n{digest}'
     key = f'AWS4{secret}'.encode()
     for part in [*scope.split('/'), statement]:
         key = hmac.digest(key, part.encode(), 'sha256')
-    return f'AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={";".join(names)}, Signature={key.hex()}'
+    return (
+        f'AWS4-HMAC-SHA256 Credential={key_id}/{scope}, '
+        f'SignedHeaders={";".join(names)}, Signature={key.hex()}'
+    )
 
 
 def exchange(port, method, target, body, headers):
@@ -80,9 +84,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version, disable_nagle_algorithm = 'HTTP/1.1', True
 
     def handle(self):
-        with contextlib.suppress(
-            OSError, http.client.HTTPException
-        ):  # The peer was killed, or a fault closed the connection.
+        # The peer may be killed, or a fault may close the connection.
+        with contextlib.suppress(OSError, http.client.HTTPException):
             super().handle()
 
     def do_GET(self):
@@ -99,10 +102,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def reply(self, status, body=b'', etag='', cut=False):
         body = body.encode() if isinstance(body, str) else body
-        whole = (
-            f'HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nETag: {etag}\r\n\r\n'.encode()
-            + body
-        )
+        head = f'HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nETag: {etag}\r\n\r\n'
+        whole = head.encode() + body
         self.wfile.write(whole[: len(whole) // 2] if cut else whole)
         self.close_connection = cut
 
@@ -112,15 +113,10 @@ class SmallS3(Handler):
 
     def response(self):
         body, given = self.read_body(), self.headers['authorization']
-        signed = {
-            name: self.headers[name]
-            for name in re.search('SignedHeaders=([^,]*)', given)[1].split(';')
-        }
-        if given != authorization(
-            self.command,
-            self.path,
-            {**signed, 'x-amz-content-sha256': hashlib.sha256(body).hexdigest()},
-        ):
+        names = re.search('SignedHeaders=([^,]*)', given)[1].split(';')
+        signed = {name: self.headers[name] for name in names}
+        signed['x-amz-content-sha256'] = hashlib.sha256(body).hexdigest()
+        if given != authorization(self.command, self.path, signed):
             return error(403, 'SignatureDoesNotMatch', given)
         if self.command == 'PUT' and os.path.exists('full'):
             return error(507, 'XMinioStorageFull')
@@ -157,35 +153,29 @@ class SmallS3(Handler):
         return (206, content) if content else error(416, 'InvalidRange')
 
     def listing(self, query):
-        prefix, after = (
-            query['prefix'],
-            query.get('continuation-token') or query.get('start-after', ''),
-        )
+        prefix = query['prefix']
+        after = query.get('continuation-token') or query.get('start-after', '')
         directory = pathlib.Path(BUCKET, prefix)
-        keys = [
-            prefix + one.name + '/' * one.is_dir()
-            for one in (os.scandir(directory) if directory.exists() else [])
-        ]
+        entries = os.scandir(directory) if directory.exists() else []
+        keys = [prefix + entry.name + ('/' if entry.is_dir() else '') for entry in entries]
         keys = sorted(key for key in keys if key > after)
-        page = [
-            xml('CommonPrefixes', xml('Prefix', k))
-            if k[-1] == '/'
-            else xml('Contents', xml('Key', k))
-            for k in keys[: self.PAGE]
-        ]
+        page = []
+        for key in keys[: self.PAGE]:
+            if key.endswith('/'):
+                page.append(xml('CommonPrefixes', xml('Prefix', key)))
+            else:
+                page.append(xml('Contents', xml('Key', key)))
         if len(keys) > self.PAGE:
             page += [xml('IsTruncated', 'true'), xml('NextContinuationToken', keys[self.PAGE - 1])]
         return 200, xml('ListBucketResult', *page)
 
     def multipart(self, path, query, body):
         if self.command == 'GET':
-            return 200, xml(
-                'ListMultipartUploadsResult',
-                *(
-                    xml('Upload', xml('Key', key.read_text()), xml('UploadId', key.parent.name))
-                    for key in pathlib.Path('uploads').glob('*/key')
-                ),
-            )
+            uploads = [
+                xml('Upload', xml('Key', key.read_text()), xml('UploadId', key.parent.name))
+                for key in pathlib.Path('uploads').glob('*/key')
+            ]
+            return 200, xml('ListMultipartUploadsResult', *uploads)
         upload = pathlib.Path('uploads', query.get('uploadId') or uuid.uuid4().hex)
         if 'uploads' in query:
             self.store(upload / 'key', bytes(path.relative_to(BUCKET)))
@@ -210,36 +200,25 @@ class S3Server(Process):
 
     def __init__(self, host):
         super().__init__(host.work / 's3.log')
-        self.dir, self.port, self.weed = (
-            host.work / 's3',
-            host.reserve_port(),
-            os.environ.get('MAINSTAY_WEED'),
-        )
+        self.dir = host.work / 's3'
+        self.port = host.reserve_port()
+        self.weed = os.environ.get('MAINSTAY_WEED')
         self.dir.mkdir()
         self.command = [sys.executable, '-m', __name__, self.dir, str(self.port)]
         if self.weed:
-            (self.dir / 's3.json').write_text(
-                json.dumps(
-                    {
-                        'identities': [
-                            {
-                                'name': 'test',
-                                'credentials': [{'accessKey': KEY_ID, 'secretKey': SECRET}],
-                                'actions': ['Admin'],
-                            }
-                        ]
-                    }
-                )
-            )
+            identity = {
+                'name': 'test',
+                'credentials': [{'accessKey': KEY_ID, 'secretKey': SECRET}],
+                'actions': ['Admin'],
+            }
+            (self.dir / 's3.json').write_text(json.dumps({'identities': [identity]}))
             ports = {
                 f'{part}.port{kind}': host.reserve_port()
                 for part in ('master', 'volume', 'filer', 's3')
                 for kind in ('', '.grpc')
             }
-            self.port, self.master = (
-                ports['s3.port'],
-                f'127.0.0.1:{ports["master.port"]}.{ports["master.port.grpc"]}',
-            )
+            self.port = ports['s3.port']
+            self.master = f'127.0.0.1:{ports["master.port"]}.{ports["master.port.grpc"]}'
             self.command = [
                 self.weed,
                 f'-logdir={self.dir}',
@@ -299,7 +278,10 @@ class S3Server(Process):
                 )
             return (self.call('PUT', '/probe', b'x' * 2000)[0] != 200) == full
 
-        (self.dir / 'full').touch() if full else (self.dir / 'full').unlink(missing_ok=True)
+        if full:
+            (self.dir / 'full').touch()
+        else:
+            (self.dir / 'full').unlink(missing_ok=True)
         wait_until(took_effect, self.log)
 
 
@@ -326,7 +308,9 @@ class FaultyLink(Background, http.server.ThreadingHTTPServer):
             self.socket = server_context(certificate).wrap_socket(self.socket, server_side=True)
         self.behind = behind
         self.heal()
-        self.url = f's3://{BUCKET}/a prefix+/{uuid.uuid4().hex}?endpoint=http{"s" if certificate else ""}://127.0.0.1:{self.server_port}'
+        scheme = 'https' if certificate else 'http'
+        endpoint = f'{scheme}://127.0.0.1:{self.server_port}'
+        self.url = f's3://{BUCKET}/a prefix+/{uuid.uuid4().hex}?endpoint={endpoint}'
         self.start()
 
     def heal(self):

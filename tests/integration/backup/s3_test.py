@@ -118,7 +118,8 @@ class S3Test(S3TestCase):
         self.link.fault = cut
         self.m.start()
         self.assertEqual(self.c.wait_for_backup(self.m), self.c.restored_state())
-        self.assertTrue(any('partNumber=2' in path for _, path, _ in list(attempts)))
+        paths = [path for _, path, _ in list(attempts)]
+        self.assertIn('partNumber=2', '\n'.join(paths))
         self.assertEqual(metric(self.m, 'failures_total{step="backup"}'), 0)
 
     def test_a_slow_link_delays_neither_compaction_nor_shutdown_and_leaves_no_partial_upload(self):
@@ -145,9 +146,11 @@ class S3Test(S3TestCase):
         self.m.start('--backup-timeout=300ms')
         self.assertTrue(self.m.wait_for_log('raise --backup-timeout'))
         self.m.stop()
-        self.link.fault = lambda request: (
-            finished.wait(0.02 + int(request.headers.get('content-length', 0)) / 5e6) and None
-        )
+
+        def delay(request):
+            finished.wait(0.02 + int(request.headers.get('content-length', 0)) / 5e6)
+
+        self.link.fault = delay
         self.m.start()
         self.assertEqual(self.c.wait_for_backup(self.m), self.c.restored_state())
         self.assertNotIn(abandoned, self.s3.call('GET', '?uploads=')[1])
@@ -171,12 +174,12 @@ class S3Test(S3TestCase):
     def test_the_drill_fails_while_the_wal_cannot_be_archived(self):
         self.m.start()
         self.c.wait_until_archived(self.m)
-        self.link.fault = lambda r: (
-            r.command == 'PUT'
-            and '/log/' in r.path
-            and r.read_body()
-            and error(403, 'AccessDenied')
-        )
+
+        def refuse_log_segments(request):
+            if request.command == 'PUT' and '/log/' in request.path and request.read_body():
+                return error(403, 'AccessDenied')
+
+        self.link.fault = refuse_log_segments
         self.m.put({'k': 'v'})
         wait_until(lambda: metric(self.m, 'failures_total{step="log"}') > 2, self.m.log)
         self.assertRegex(self.c.attempt('drill', '--from', self.c.url).stdout, 'later log.*FAILED')
@@ -214,16 +217,20 @@ class S3Test(S3TestCase):
         self.assertNotIn('has no manifest', self.m.log())
 
     def test_backups_succeed_in_a_bucket_that_forbids_deletion(self):
-        self.link.fault = lambda request: (
-            (request.command == 'DELETE' or 'uploads=' in request.path)
-            and error(403, 'AccessDenied')
-        )
+        def deny_deletion(request):
+            if request.command == 'DELETE' or 'uploads=' in request.path:
+                return error(403, 'AccessDenied')
+
+        self.link.fault = deny_deletion
         self.m.start('--backup-every=200ms')
         wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
         self.assertGreater(metric(self.m, 'failures_total{step="prune"}'), 0)
 
     def test_malformed_responses_fail_with_specific_errors(self):
-        endless = '<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
+        endless = (
+            '<ListBucketResult><IsTruncated>true</IsTruncated>'
+            '<NextContinuationToken>a</NextContinuationToken></ListBucketResult>'
+        )
         for response, text in (
             ((200, endless), 'does not end'),
             ((200, '<html/>'), 'the response lacks'),
@@ -231,7 +238,7 @@ class S3Test(S3TestCase):
             ((200, ' ' * (5 << 20)), 'responded with more than'),
             (error(403, KEY_ID), 'HTTP 403 (hidden); check'),
         ):
-            self.link.fault = lambda request: response
+            self.link.fault = lambda request, response=response: response
             self.assertIn(text, self.c.restore_error())
 
 

@@ -117,7 +117,8 @@ class UndeleteTestCase(TestCase):
         )
         self.assertCountEqual(self.c.scratch.iterdir(), self.saved_plans())
         if done.returncode == 0 and '--dry-run' not in arguments:
-            self.assertEqual(bool(self.saved_plans()), 'skipped keys stay' in done.stderr)
+            says_so = 'skipped keys stay' in done.stderr
+            self.assertEqual(bool(self.saved_plans()), says_so, done.stderr)
         return done
 
     def saved_plans(self):
@@ -159,7 +160,8 @@ class KeysTest(UndeleteTestCase):
             keyboard, terminal = pty.openpty()
             os.write(keyboard, answer)
             done = self.attempt('/a', stdin=terminal)
-            os.close(keyboard), os.close(terminal)
+            os.close(keyboard)
+            os.close(terminal)
             self.assertIn('Restore 1 key? [y/N]', done.stderr)
             self.assertEqual(done.returncode, code)
             self.assertEqual(self.values(), values)
@@ -224,7 +226,8 @@ class KeysTest(UndeleteTestCase):
         self.delete('/p/a', '/p/b')
         self.assertRegex(
             self.refusal('/p/', '--prefix', '--gap=1h'),
-            'such as /p/b, were written during the deletion.* WARNING: .* more than once .* such as /p/a',
+            'such as /p/b, were written during the deletion.* '
+            'WARNING: .* more than once .* such as /p/a',
         )
         self.undelete('/p/a')
         self.assertEqual(self.values(), {'/p/a': b'new'})
@@ -342,7 +345,8 @@ class KeysTest(UndeleteTestCase):
         self.start(backups=True)
         self.put({'/a': 'foreign'})
         revision = self.c.wait_until_archived(self.m)[0]
-        url, (lineage,), snapshot = self.c.url, self.c.lineages(), self.c.work / 'db'
+        url, snapshot = self.c.url, self.c.work / 'db'
+        (lineage,) = self.c.lineages()
         self.m.ctl('snapshot', 'save', snapshot)
         self.start()
         self.put({'/a': 'own'})
@@ -497,18 +501,14 @@ class KubernetesTest(UndeleteTestCase):
         self.start()
         self.create_shop()
         early, leaving = '/registry/secrets/shop/early', '/registry/replicasets/shop/leaving'
-        unrelated = self.put(
-            {
-                key: stored(key)
-                for key in (
-                    '/registry/clusterrolebindings/shop',
-                    '/registry/example.com/shop/cluster-scoped',
-                    '/registry/pods/shop2/a',
-                    '/registry/pods/other/shop',
-                    '/registry/namespaces/shop2',
-                )
-            }
+        unrelated_keys = (
+            '/registry/clusterrolebindings/shop',
+            '/registry/example.com/shop/cluster-scoped',
+            '/registry/pods/shop2/a',
+            '/registry/pods/other/shop',
+            '/registry/namespaces/shop2',
         )
+        unrelated = self.put({key: stored(key) for key in unrelated_keys})
         self.put(
             {
                 early: stored('early'),
@@ -652,26 +652,22 @@ class KubernetesTest(UndeleteTestCase):
         self.start()
         self.put(
             {
-                f'/registry/persistentvolumeclaims/shop/{name}': stored(uid)
-                for name, uid in (('bound', 'bound'), ('replaced', 'new'))
+                '/registry/persistentvolumeclaims/shop/bound': stored('bound'),
+                '/registry/persistentvolumeclaims/shop/replaced': stored('new'),
             }
         )
+
+        def claimed_volume(name, reclaim_policy):
+            claim = field(2, 'shop') + field(3, name) + field(4, name)
+            return stored(name, spec=field(4, claim) + field(5, reclaim_policy))
+
         volumes = {
-            name: stored(
-                name,
-                spec=field(4, field(2, 'shop') + field(3, name) + field(4, name))
-                + field(5, policy),
-            )
-            for name, policy in (
-                ('bound', 'Delete'),
-                ('retained', 'Retain'),
-                ('lost', 'Delete'),
-                ('replaced', 'Delete'),
-            )
-        }
-        volumes |= {
+            'bound': claimed_volume('bound', 'Delete'),
+            'retained': claimed_volume('retained', 'Retain'),
+            'lost': claimed_volume('lost', 'Delete'),
+            'replaced': claimed_volume('replaced', 'Delete'),
             'unbound': stored('unbound', spec=field(5, 'Delete')),
-            'sealed': encrypted(volumes['lost']),
+            'sealed': encrypted(claimed_volume('lost', 'Delete')),
         }
         prefix = '/registry/persistentvolumes/'
         self.put({prefix + name: value for name, value in volumes.items()})
@@ -791,7 +787,7 @@ class KubernetesTest(UndeleteTestCase):
         code, log = self.interfere(
             arguments, REPLICA_SET, lambda: self.put({MANAGER_LEASE: objects[MANAGER_LEASE]})
         )
-        self.assertEqual(code, 1)
+        self.assertEqual(code, 1, log)
         self.assertNotIn(POD, self.live())
         self.assertIn('kube-controller-manager has started again', log)
         self.assertIn(f'To finish, run the command again with --at {whole}.', log)
@@ -803,44 +799,33 @@ class KubernetesTest(UndeleteTestCase):
     def test_taken_addresses_and_lost_volumes_are_reported(self):
         self.start()
         self.create_shop()
+        services = '/registry/services/specs'
+        claims, volumes = '/registry/persistentvolumeclaims', '/registry/persistentvolumes'
+        node_port = field(1, field(5, 30080))
         self.objects |= self.put(
             {
-                '/registry/services/specs/shop/port': stored(
-                    'port', spec=field(1, field(5, 30080)) + field(3, '10.96.0.8')
-                ),
-                '/registry/services/specs/shop/headless': stored('headless', spec=field(3, 'None')),
-                '/registry/persistentvolumeclaims/shop/kept': stored(
-                    'kept', spec=field(3, 'pv-kept')
-                ),
-                '/registry/persistentvolumeclaims/shop/taken': stored(
-                    'taken', spec=field(3, 'pv-taken')
-                ),
-                '/registry/persistentvolumeclaims/shop/lost': stored(
-                    'lost', spec=field(3, 'pv-lost')
-                ),
+                f'{services}/shop/port': stored('port', spec=node_port + field(3, '10.96.0.8')),
+                f'{services}/shop/headless': stored('headless', spec=field(3, 'None')),
+                f'{claims}/shop/kept': stored('kept', spec=field(3, 'pv-kept')),
+                f'{claims}/shop/taken': stored('taken', spec=field(3, 'pv-taken')),
+                f'{claims}/shop/lost': stored('lost', spec=field(3, 'pv-lost')),
             }
         )
         self.delete_shop()
         self.put(
             {
-                '/registry/services/specs/other/a': stored(
-                    'a', spec=field(3, '10.96.0.7') + field(1, field(5, 30080))
-                ),
-                '/registry/services/specs/other/b': stored('b', spec=field(3, 'None')),
-                '/registry/persistentvolumes/pv-kept': stored(
-                    'pv', spec=field(4, field(4, 'kept'))
-                ),
-                '/registry/persistentvolumes/pv-taken': stored(
-                    'pv', spec=field(4, field(4, 'another'))
-                ),
+                f'{services}/other/a': stored('a', spec=field(3, '10.96.0.7') + node_port),
+                f'{services}/other/b': stored('b', spec=field(3, 'None')),
+                f'{volumes}/pv-kept': stored('pv', spec=field(4, field(4, 'kept'))),
+                f'{volumes}/pv-taken': stored('pv', spec=field(4, field(4, 'another'))),
             }
         )
         result = self.undelete('--namespace', 'shop')
         self.assertEqual(
             result['skipped'],
             {
-                '/registry/services/specs/shop/web': 'its cluster IP 10.96.0.7 now belongs to other/a',
-                '/registry/services/specs/shop/port': 'its node port 30080 now belongs to other/a',
+                f'{services}/shop/web': 'its cluster IP 10.96.0.7 now belongs to other/a',
+                f'{services}/shop/port': 'its node port 30080 now belongs to other/a',
             },
         )
         for advice in (
@@ -853,11 +838,9 @@ class KubernetesTest(UndeleteTestCase):
 
     def test_single_objects_do_not_come_back_terminating_under_any_etcd_prefix(self):
         self.start()
-        pod, widget, sealed = (
-            '/k/pods/shop/a',
-            '/k/example.com/widgets/shop/w',
-            '/k/pods/shop/sealed',
-        )
+        pod = '/k/pods/shop/a'
+        widget = '/k/example.com/widgets/shop/w'
+        sealed = '/k/pods/shop/sealed'
         objects = self.put(
             {
                 '/k/namespaces/shop': stored('shop'),

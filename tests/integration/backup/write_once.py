@@ -8,21 +8,21 @@ import time
 
 from tests.integration.backup.s3_servers import FaultyLink, Relay, error
 
-GOOGLE, CLOUDFLARE, ALIBABA = (
-    (403, 'RetentionPolicyNotMet'),
-    (409, 'ObjectLockedByBucketPolicy'),
-    (409, 'FileImmutable'),
-)
+GOOGLE = 403, 'RetentionPolicyNotMet'
+CLOUDFLARE = 409, 'ObjectLockedByBucketPolicy'
+ALIBABA = 409, 'FileImmutable'
 NO_REASON = 403, 'AccessDenied'
 
 
 class WriteOnceRelay(Relay):
     def forward(self):
-        link, (name, _, query) = self.server, self.path.partition('?')
-        stores = (self.command == 'PUT' and not query) or (
-            self.command == 'POST' and 'uploadId=' in query
-        )
-        if not stores and (self.command != 'DELETE' or query):
+        link = self.server
+        name, _, query = self.path.partition('?')
+        puts = self.command == 'PUT' and not query
+        completes_upload = self.command == 'POST' and 'uploadId=' in query
+        deletes = self.command == 'DELETE' and not query
+        stores = puts or completes_upload
+        if not stores and not deletes:
             return super().forward()
         with link.locks[hash(name) % len(link.locks)]:
             if name in link.stored_at and time.monotonic() - link.stored_at[name] < link.period:

@@ -24,10 +24,8 @@ def used_part(path):
     try:
         with open(path, 'rb') as file:
             return file.read(USED_BYTES_MAX).rstrip(b'\0')
-    except (
-        FileNotFoundError,
-        PermissionError,
-    ):  # The running member replaced the file, or an earlier round damaged it.
+    except (FileNotFoundError, PermissionError):
+        # The running member replaced the file, or an earlier round damaged it.
         return b''
 
 
@@ -38,11 +36,8 @@ def files_of(member):
     root = member.dir / 'member'
     current = root / 'store.current'
     store = root / (current.read_text().split()[0] if current.exists() else 'store')
-    paths = [
-        p
-        for p in [*root.iterdir(), *store.iterdir(), *member.wal_segments()]
-        if p.is_file() and p.suffix != '.tmp'
-    ]
+    entries = [*root.iterdir(), *store.iterdir(), *member.wal_segments()]
+    paths = [path for path in entries if path.is_file() and path.suffix != '.tmp']
     return {path: content for path in sorted(paths) if (content := used_part(path))}
 
 
@@ -72,13 +67,12 @@ def damage(rng, member, earlier):
                 at = file.seek(
                     rng.choice(changed if damage_kind == 'stale' and changed else blocks)
                 )
-                block = (
-                    b''
-                    if damage_kind == 'zeroed'
-                    else old[at : at + size]
-                    if changed
-                    else rng.randbytes(size)
-                )
+                if damage_kind == 'zeroed':
+                    block = b''
+                elif changed:
+                    block = old[at : at + size]
+                else:
+                    block = rng.randbytes(size)
                 file.write(block.ljust(size, b'\0')[: len(new) - at])
     return re.sub(r'^[-0-9a-f]+\.|-\d+$', '', path.name), damage_kind
 
@@ -110,11 +104,8 @@ def one_round(rng, cluster, written):
 
     def write():
         for _ in range(rng.randint(1, 12)):
-            written.update(
-                member.put(
-                    {f'k{len(written)}': rng.randbytes(rng.choice([10, 10, 500, 4000])).hex()}
-                )
-            )
+            value = rng.randbytes(rng.choice([10, 10, 500, 4000])).hex()
+            written.update(member.put({f'k{len(written)}': value}))
 
     member, alone = rng.choice(cluster.members), len(cluster.members) == 1
     write()
@@ -144,7 +135,9 @@ def restart_and_check(rng, member, alone, written):
             return 'log fetched'
         return 'store fetched' if 'the store is faulty' in member.log() else 'served'
     error = member.wait_for_fatal_error()
-    assert alone and str(member.dir) in error and 'restore a snapshot' in error, error
+    assert alone, f'a member with peers must recover by itself: {error}'
+    assert str(member.dir) in error, f'the error names no path: {error}'
+    assert 'restore a snapshot' in error, f'the error names no remedy: {error}'
     if 'log repair' not in error:
         return 'refused'
     check_output('mainstayutl', 'log', 'repair', '--data-dir', member.dir)
@@ -172,9 +165,8 @@ def main():
         while len(results) < options.rounds:
             with Cluster(size) as cluster:
                 cluster.members[0].launch()
-                kill_soon(
-                    rng, cluster.members[0].process, 0.1
-                )  # Interrupts the very first startup.
+                # Interrupts the very first startup.
+                kill_soon(rng, cluster.members[0].process, 0.1)
                 cluster.start()
                 written = {}
                 for _ in range(min(ROUNDS_PER_CLUSTER, options.rounds - len(results))):

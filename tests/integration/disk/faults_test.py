@@ -40,6 +40,10 @@ def repair_wal(member, *flags):
     return check_output('mainstayutl', 'log', 'repair', '--data-dir', member.dir, *flags)
 
 
+def wait_for_complete_log(member):
+    wait_until(lambda: not (member.dir / 'member/log.incomplete').exists(), member.log)
+
+
 def stall_range(member):
     """Requests all keys over gRPC, but never extends the initial flow-control window of 65,535
     bytes.
@@ -70,7 +74,8 @@ class DiskFaultTest(TestCase):
         self.assertTrue(segment.with_suffix('.wal.damaged').exists())
         member.start()
         kept = member.contents()
-        self.assertTrue(10 < len(kept) < len(written))
+        self.assertGreater(len(kept), 10)
+        self.assertLess(len(kept), len(written))
         self.assertEqual(kept, pairs('k', len(kept)))
 
     def test_a_hole_in_the_wal_is_filled_from_the_cluster(self):
@@ -135,13 +140,13 @@ class DiskFaultTest(TestCase):
         members = self.cluster(3).start()
         written = members[0].put(pairs('k', 3))
         stores = [member.dir / 'member' / 'store' for member in members]
-        for member, store in zip(members, stores):
+        for member, store in zip(members, stores, strict=True):
             member.stop()
             (store / 'CURRENT').rename(store / 'away')
         for member in members:
             member.launch()
             self.assertTrue(member.wait_for_log('the store is faulty'))
-        for member, store in zip(members, stores):
+        for member, store in zip(members, stores, strict=True):
             member.kill()
             (store / 'away').rename(store / 'CURRENT')
         self.assertEqual(members[0].cluster.start()[0].contents(), written)
@@ -189,7 +194,7 @@ class DiskFaultTest(TestCase):
     def test_a_member_starts_and_repairs_itself_under_any_directory_name(self):
         cluster = self.cluster(3)
         names = 'Too many open files', 'disk: Input/output error', 'another No space left on device'
-        for member, name in zip(cluster.members, names):
+        for member, name in zip(cluster.members, names, strict=True):
             member.dir = cluster.work / name
             member.wal = member.dir / 'member' / 'wal'
         written = cluster.start()[0].put(pairs('k', 20))
@@ -202,7 +207,7 @@ class DiskFaultTest(TestCase):
                     for path in files_to_damage:
                         path.write_bytes(b'garbage' * 10)
                 member.start()
-                wait_until(lambda: not (member.dir / 'member/log.incomplete').exists(), member.log)
+                wait_for_complete_log(member)
                 self.assertEqual(member.contents(), written)
                 self.assertNotIn('a disk operation failed', member.log())
 
@@ -324,10 +329,8 @@ class DiskFaultTest(TestCase):
 
     def test_a_frozen_member_is_reported_inactive_and_named_when_it_blocks_a_removal(self):
         leader, frozen, follower = self.cluster(3).start()
-        ids = {
-            m['name']: f'{int(m["ID"]):x}'
-            for m in leader.call('cluster/member/list', {'linearizable': True})['members']
-        }
+        listed = leader.call('cluster/member/list', {'linearizable': True})['members']
+        ids = {one['name']: f'{int(one["ID"]):x}' for one in listed}
         gauge = (
             f'etcd_network_active_peers{{Local="{ids[leader.name]}",Remote="{ids[frozen.name]}"}}'
         )
@@ -450,7 +453,8 @@ class DiskFaultTest(TestCase):
         member.kill()
         member.start()
         self.assertNotIn('index checkpoint is unusable', member.log())
-        self.assertTrue(member.contents() == written)
+        # If assertEqual() failed, it would compute a diff of the 1 MB key.
+        self.assertTrue(member.contents() == written, 'the contents differ from what was written')
 
     def member_with_format_3_directory(self):
         """The archive was made after a kill -9. It has stored0..2 in the store and logged0..2 only

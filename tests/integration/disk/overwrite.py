@@ -26,11 +26,12 @@ from tests.harness.http2 import (
     read_frame,
 )
 
+# The number of members, and how many of them are down.
 CLUSTERS = {
     'one': (1, 0),
     'three': (3, 0),
     'follower-down': (3, 1),
-}  # The number of members, and how many of them are down.
+}
 PUT = b'\x0a\x03key\x12\xc0\x84\x3d' + os.urandom(1_000_000)  # A serialized PutRequest.
 
 
@@ -80,6 +81,15 @@ def status(member):
     return member.call('maintenance/status', {})
 
 
+def wait_until_shrunk(member, revision):
+    """Waits until the member has reached `revision` and uses at most the documented disk space."""
+    wait_until(lambda: status(member)['header']['revision'] == revision, member.log)
+    wait_until(
+        lambda: disk_bytes(member) <= documented_bytes(int(status(member)['dbSizeInUse'])),
+        lambda: f'{member.name} still uses {disk_bytes(member) / 1e6:.0f} MB',
+    )
+
+
 def run(name, args):
     """Returns whether the peak stayed within the limit."""
     size, down = CLUSTERS[name]
@@ -107,11 +117,7 @@ def run(name, args):
             member.start()
         revision = status(leader)['header']['revision']
         for member in members:
-            wait_until(lambda: status(member)['header']['revision'] == revision, member.log)
-            wait_until(
-                lambda: disk_bytes(member) <= documented_bytes(int(status(member)['dbSizeInUse'])),
-                lambda: f'{member.name} still uses {disk_bytes(member) / 1e6:.0f} MB',
-            )
+            wait_until_shrunk(member, revision)
         limit = documented_bytes(in_use)
         print(
             f'{name}: {rate:.0f} puts/s; peak {peak / 1e6:.0f} MB of {limit / 1e6:.0f} MB allowed; '

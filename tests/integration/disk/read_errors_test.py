@@ -57,9 +57,8 @@ class Fixture(TestCase):
         """
         members = self.members(size)
         self.written = members[0].put({'a': 'first', 'b': 'second'})
-        for member in (
-            members
-        ):  # Restarts one at a time, so that no member falls behind and receives a snapshot.
+        # Restart one at a time, so that no member falls behind and receives a snapshot.
+        for member in members:
             catch_up(member)
             member.restart()
         for member in members:
@@ -90,11 +89,8 @@ class ReadErrorTest(Fixture):
         write = members[0].begin_call(
             'kv/put', {'key': encode('b'), 'value': encode('second'), 'prev_kv': True}
         )
-        watch = (
-            members[1]
-            .begin_call('watch', {'create_request': {'key': encode('a'), 'start_revision': 1}})
-            .getresponse()
-        )
+        from_the_start = {'create_request': {'key': encode('a'), 'start_revision': 1}}
+        watch = members[1].begin_call('watch', from_the_start).getresponse()
         for member in members:
             self.assertTrue(member.wait_for_log(RETRIES), member.log())
         for member in members:
@@ -197,7 +193,8 @@ class ReadErrorTest(Fixture):
         for member in members:
             member.kill()
             (member.dir / 'member' / 'store.faulty').write_text(
-                f'store store: {store(member)}/{0:016x}.z.rec cannot be read at offset 0: Input/output error'
+                f'store store: {store(member)}/{0:016x}.z.rec cannot be read at offset 0: '
+                'Input/output error'
             )
         self.assert_no_data_was_discarded(*members[0].cluster.start())
 

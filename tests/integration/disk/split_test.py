@@ -34,8 +34,9 @@ def grow(first, *others):
     """
     for count, member in enumerate(others, 1):
         first.call('cluster/member/add', {'peerURLs': [member.peer_url]})
+        # The new member may ask any member, so all must have applied the change.
         for earlier in others[: count - 1]:
-            earlier.contents()  # The new member may ask any member, so all must have applied the change.
+            earlier.contents()
         member.flags += [
             *initial_cluster(first, *others[:count]),
             '--initial-cluster-state=existing',
@@ -105,7 +106,8 @@ class SplitTest(SplitTestCase):
         founder.lose_disk()
         founder.start('--initial-cluster-token=new')
         m2.expect_log('cluster ID mismatch')
-        self.assertEqual((founder.contents(), m2.contents()), ({}, written))
+        self.assertEqual(founder.contents(), {})
+        self.assertEqual(m2.contents(), written)
 
     def test_emptied_members_do_not_create_a_cluster_beside_a_forced_or_restored_one(self):
         m1, m2, m3 = self.cluster(3).start()
@@ -334,9 +336,8 @@ class SplitTest(SplitTestCase):
             *founder.identity_flags(),
             *initial_cluster(founder),
         )
-        founder.launch(
-            FORCE, '--election-timeout=30000'
-        )  # It then waits long enough for peers on a loaded machine.
+        # It then waits long enough for peers on a loaded machine.
+        founder.launch(FORCE, '--election-timeout=30000')
         self.assertIn('the other members still have a quorum', exit_error(founder))
         self.assertIn('mistake', m2.contents())
         founder.start(OVERRIDE)
@@ -373,15 +374,17 @@ class SplitTest(SplitTestCase):
             'history': {'id': '7', 'parent': '0', 'start': 'forced', 'began_ms': 1 << 60},
             'served': True,
         }
+
+        def wait_until_active(peer_id):
+            def active_peers():
+                return [entry['peer-id'] for entry in leader.log_entries('peer became active')]
+
+            wait_until(lambda: peer_id in active_peers(), leader.log)
+
         for member in followers:
             header = member.call('maintenance/status', {})['header']
             sender = f'{int(header["member_id"]):x}'
-            wait_until(
-                lambda: any(
-                    entry['peer-id'] == sender for entry in leader.log_entries('peer became active')
-                ),
-                leader.log,
-            )
+            wait_until_active(sender)
             with contextlib.closing(
                 http.client.HTTPConnection(leader.peer_url.removeprefix('http://'))
             ) as peer:

@@ -25,6 +25,10 @@ DISTRIBUTION_WARNING = (
 )
 
 
+def wait_for_cluster_version(member, version):
+    wait_until(lambda: cluster_version(member) == version, member.log)
+
+
 class TakeoverTest(TestCase):
     def unpack(self, version):
         cluster = self.cluster(1)
@@ -161,10 +165,8 @@ class TakeoverTest(TestCase):
 
     def test_an_interrupted_takeover_under_a_distribution_continues_if_etcd_is_fenced_out(self):
         member, state = self.unpack_in_layout(*DISTRIBUTIONS[0][:2])
-        (
-            member.dir
-            / 'member/wal/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal'
-        ).mkdir()
+        fence = 'member/wal/ffffffffffffffff-ffffffffffffffff.wal.taken-over-by-mainstay.wal'
+        (member.dir / fence).mkdir()
         member.start()
         self.assertEqual(describe(member), state)
 
@@ -196,7 +198,7 @@ class TakeoverTest(TestCase):
         self.assertTrue(member.wait_for_log('keeping the current cluster version'))
         self.assertEqual(cluster_version(member), '3.5')
         member.restart('--raise-cluster-version')
-        wait_until(lambda: cluster_version(member) == '3.7', member.log)
+        wait_for_cluster_version(member, '3.7')
         member.restart()
         member.log_in()
         # Enabling a downgrade lowers the cluster version to 3.6, and canceling it must restore 3.7.
@@ -204,7 +206,7 @@ class TakeoverTest(TestCase):
         # canceling a downgrade must work without that flag.
         for action, version in (('ENABLE', '3.6'), ('CANCEL', '3.7')):
             member.call('maintenance/downgrade', {'action': action, 'version': '3.6'})
-            wait_until(lambda: cluster_version(member) == version, member.log)
+            wait_for_cluster_version(member, version)
 
     def test_export_rejects_data_that_is_unsafe_for_etcd(self):
         member, state = self.unpack('3.7')

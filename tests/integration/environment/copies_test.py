@@ -42,9 +42,8 @@ class CopyTest(TestCase):
     def test_a_new_cluster_can_be_forced_from_a_live_copy(self):
         member = self.cluster(2).start()[0]
         written = member.put({'k': 'v'})
-        member.put(
-            written
-        )  # This also saves the commit index of the first write, which the flag needs.
+        # This also saves the commit index of the first write, which the flag needs.
+        member.put(written)
         member.dir = live_copy(member)
         member.start('--force-new-cluster')
         self.assertEqual(member.contents(), written)

@@ -37,16 +37,20 @@ def restart_all(members, between):
     start_together(members)
 
 
+def write_until_compared(member):
+    before = member.metric(COMPARISONS)
+    wait_until(
+        lambda: member.put({member.name: 'v'}) and member.metric(COMPARISONS) > before,
+        member.log,
+        interval=0.1,
+    )
+
+
 class HarmlessInputTest(FastTestCase):
     def assert_sound(self, members):
         """Writes through each member until it has compared its state, and expects no error."""
         for member in members:
-            before = member.metric(COMPARISONS)
-            wait_until(
-                lambda: member.put({member.name: 'v'}) and member.metric(COMPARISONS) > before,
-                member.log,
-                interval=0.1,
-            )
+            write_until_compared(member)
         for member in members:
             self.assertEqual(member.metric('mainstay_state_hash_differences_total'), 0)
             self.assertEqual(logged(member, 'error', 'fatal'), [])

@@ -93,7 +93,8 @@ class SecondaryFeatureTest(Fixture):
         self.m.expect_log(BACKED_UP)
 
     def test_a_member_serves_without_its_log_files_and_writes_them_when_it_can(self):
-        (logs := self.work / 'logs').mkdir(0o500)
+        logs = self.work / 'logs'
+        logs.mkdir(0o500)
         audit = logs / 'audit'
         self.m.start(
             '--audit-log-file',
@@ -204,9 +205,8 @@ class DurationTest(Fixture):
             'auth-token-ttl': '10m',
             'grpc-keepalive-min-time': 5,
         }
-        (path := self.work / 'config.yaml').write_text(
-            ''.join(f'{key}: {value}\n' for key, value in (durations | others).items())
-        )
+        path = self.work / 'config.yaml'
+        path.write_text(''.join(f'{key}: {value}\n' for key, value in (durations | others).items()))
         self.m.start('--config-file', path)
         settings = self.m.wait_for_entry('starting an etcd server')
         self.assertEqual(settings, settings | durations | {'auth-token-ttl': 600})

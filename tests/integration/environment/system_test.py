@@ -23,9 +23,8 @@ COMMITS = 'etcd_disk_backend_commit_duration_seconds'
 
 def odd(**settings):
     """Returns the environment variables that load the library with these settings."""
-    return {'LD_PRELOAD': LIBRARY} | {
-        f'ODD_{name.upper()}': str(value) for name, value in settings.items()
-    }
+    variables = {f'ODD_{name.upper()}': str(value) for name, value in settings.items()}
+    return {'LD_PRELOAD': LIBRARY} | variables
 
 
 def peer_port(member):
@@ -100,11 +99,8 @@ class NetworkTest(FastTestCase):
                 'peer.key',
                 f'https://127.0.0.1:{peer_port(member)}/version',
             ]
-            self.assertEqual(
-                subprocess.run(ask, cwd=cluster.work, capture_output=True).returncode,
-                0,
-                member.log_tail(),
-            )
+            done = subprocess.run(ask, cwd=cluster.work, capture_output=True)
+            self.assertEqual(done.returncode, 0, member.log_tail())
             subprocess.run(
                 [*ask, '--interface', '127.0.0.9'], cwd=cluster.work, capture_output=True
             )
@@ -220,9 +216,11 @@ class FileSystemTest(FastTestCase):
                 {os.urandom(200000).hex(): os.urandom(300000).hex() for _ in range(8)}
             )
             self.assertEqual(member.stop(), -signal.SIGTERM)
-            (target := member.cluster.work / 'backups').mkdir()
+            target = member.cluster.work / 'backups'
+            target.mkdir()
             member.start(f'--backup-to=file://{target}', '--backup-log-every=1s')
-            self.assertTrue(member.contents() == written)
+            # If assertEqual() failed, it would compute a diff of megabytes.
+            self.assertTrue(member.contents() == written, f'the contents differ with errno {error}')
             member.expect_log('made and verified a backup')
 
     def test_a_restore_works_where_a_directory_with_open_files_cannot_be_renamed(self):

@@ -11,13 +11,8 @@ from tests.harness.failpoints import Failpoints
 
 class AbsentTest(FastTestCase):
     def test_the_binary_contains_neither_failpoints_nor_their_variables(self):
-        self.assertEqual(
-            re.findall(
-                b'GOFAIL_|PLANTED_FAULT|raftBeforeSave|garbageCollection\0|failpoint panic',
-                binary('mainstay').read_bytes(),
-            ),
-            [],
-        )
+        traces = b'GOFAIL_|PLANTED_FAULT|raftBeforeSave|garbageCollection\0|failpoint panic'
+        self.assertEqual(re.findall(traces, binary('mainstay').read_bytes()), [])
 
     def test_the_server_ignores_the_variables(self):
         (member,) = self.cluster(1).members

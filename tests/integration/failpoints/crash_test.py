@@ -7,8 +7,9 @@ Each test is a scenario that reaches certain failpoints. A failpoint that belong
 fails the run.
 
 MAINSTAY_FAILPOINT       A regular expression. Only the failpoints whose names match it are tested.
-MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints many times. With the value N, the test
-                         crashes the member at each of the first N visits in turn. The default is 1.
+MAINSTAY_FAILPOINT_HITS  A first startup and a takeover reach some failpoints many times. With the
+                         value N, the test crashes the member at each of the first N visits in turn.
+                         The default is 1.
 """
 
 import contextlib
@@ -48,6 +49,11 @@ def scenario(*patterns):
         return test
 
     return decorate
+
+
+def with_several_hits(pattern):
+    """Returns a list that has the pattern if MAINSTAY_FAILPOINT_HITS is above 1, or is empty."""
+    return [pattern] if HITS > 1 else []
 
 
 class Rig:
@@ -92,9 +98,8 @@ class Rig:
         def attempt():
             if not self.victim.is_running():
                 return True
-            with contextlib.suppress(
-                OSError, http.client.HTTPException
-            ):  # The crash breaks the connection.
+            # The crash breaks the connection.
+            with contextlib.suppress(OSError, http.client.HTTPException):
                 trigger()
 
         wait_until(attempt, lambda: f'{name} was not reached\n{self.cluster.logs()}')
@@ -102,8 +107,13 @@ class Rig:
 
     def crash(self, name, trigger):
         """Makes the running victim crash. Writes a key before each call of `trigger`."""
+
+        def write_and_trigger():
+            self.write()
+            trigger()
+
         self.failpoints[self.victim].enable(name, 'panic')
-        self.wait_for_panic(name, lambda: (self.write(), trigger()))
+        self.wait_for_panic(name, write_and_trigger)
 
     def crash_after_launch(self, name):
         self.failpoints[self.victim].launch(f'{name}=panic')
@@ -159,21 +169,16 @@ class CrashTest(TestCase):
             cls.all_names = rig.failpoints[rig.victim].names()
 
     def test_each_failpoint_has_a_scenario(self):
-        self.assertEqual(
-            [name for name in self.all_names if not re.fullmatch('|'.join(PATTERNS), name)], []
-        )
-        self.assertEqual(
-            [
-                pattern
-                for pattern in PATTERNS
-                if not any(re.fullmatch(pattern, name) for name in self.all_names)
-            ],
-            [],
-        )
-        self.assertTrue(
-            any(re.search(SELECTED, name) for name in self.all_names),
-            'MAINSTAY_FAILPOINT matches nothing',
-        )
+        def matching(pattern):
+            return [name for name in self.all_names if re.fullmatch(pattern, name)]
+
+        covered = matching('|'.join(PATTERNS))
+        without_scenario = [name for name in self.all_names if name not in covered]
+        self.assertEqual(without_scenario, [])
+        without_failpoint = [pattern for pattern in PATTERNS if not matching(pattern)]
+        self.assertEqual(without_failpoint, [])
+        selected = [name for name in self.all_names if re.search(SELECTED, name)]
+        self.assertNotEqual(selected, [], 'MAINSTAY_FAILPOINT matches nothing')
 
     @contextlib.contextmanager
     def round(self, name):
@@ -229,12 +234,8 @@ class CrashTest(TestCase):
         '(rocksIdentity|memberId|history|membersCopy|etcdGuard).*',
         '(other|storeDir).*Sync',
         'beforeApplyOneConfChange',
-        *(
-            [
-                '(walNewSegment|(newest|synced)Mark|rocks(Current|Manifest|Options)|(wal|member)Dir).*'
-            ]
-            if HITS > 1
-            else []
+        *with_several_hits(
+            '(walNewSegment|(newest|synced)Mark|rocks(Current|Manifest|Options)|(wal|member)Dir).*'
         ),
     )
     def test_first_startup(self, names):
@@ -254,27 +255,21 @@ class CrashTest(TestCase):
     @scenario(
         'takeover.*',
         'wal(Before|After)Rename',
-        *(
-            [
-                '(walNewSegment|rocks|memberId|etcdGuard|indexCheckpoint|valueLog|other.*Sync|.*Dir).*'
-            ]
-            if HITS > 1
-            else []
+        *with_several_hits(
+            '(walNewSegment|rocks|memberId|etcdGuard|indexCheckpoint|valueLog|other.*Sync|.*Dir).*'
         ),
     )
     def test_takeover(self, names):
         def prepare(rig):
             member = rig.victim
             state = unpack_etcd_member(rig.cluster, '3.7')
-            etcd_files = files(member.dir / 'member/snap'), files(member.wal)
+            snap_files, wal_files = files(member.dir / 'member/snap'), files(member.wal)
 
             def restart_and_check():
                 member.start()
                 self.assertEqual(describe(member), state)
-                self.assertEqual(
-                    (files(member.dir / 'member/snap.etcd'), files(member.wal / 'wal.etcd')),
-                    etcd_files,
-                )
+                self.assertEqual(files(member.dir / 'member/snap.etcd'), snap_files)
+                self.assertEqual(files(member.wal / 'wal.etcd'), wal_files)
                 rig.check_logs([member])
 
             return restart_and_check
@@ -352,39 +347,37 @@ class CrashTest(TestCase):
         rig = self.started(1)
 
         def read_all_keys():
-            rig.victim.send_raw(
-                http2.HANDSHAKE
-                + http2.grpc_call(
-                    1, '/etcdserverpb.KV/RangeStream', bytes([0x0A, 1, 0, 0x12, 1, 0])
-                )
-            )
+            all_keys = bytes([0x0A, 1, 0, 0x12, 1, 0])
+            call = http2.grpc_call(1, '/etcdserverpb.KV/RangeStream', all_keys)
+            rig.victim.send_raw(http2.HANDSHAKE + call)
 
         self.crash_while_running(rig, names, read_all_keys)
 
     @scenario('backup.*')
     def test_backups(self, names):
+        def crash_and_check(rig, name):
+            target = rig.cluster.work / 'target'
+            target.mkdir()
+            rig.victim.flags += [
+                f'--backup-to=file://{target}',
+                '--backup-log-every=100ms',
+                '--backup-keep-log=1d',
+            ]
+            rig.failpoints[rig.victim].launch(f'{name}=panic')
+            rig.wait_for_panic(name, lambda: READY in rig.victim.log() and rig.write())
+            rig.restart_and_check()
+            # Despite the files that the crash left on the target, a full backup and the newest
+            # write must arrive.
+            archived = f'\nmainstay_backup_log_revision {revision(rig.victim)}\n'
+
+            def both_have_arrived():
+                return archived in rig.victim.metrics() and list(target.glob('*/snapshots/*.json'))
+
+            wait_until(both_have_arrived, rig.victim.log)
+
         for name in names:
             with self.round(name), Cluster(1) as cluster:
-                rig, target = Rig(cluster), cluster.work / 'target'
-                target.mkdir()
-                rig.victim.flags += [
-                    f'--backup-to=file://{target}',
-                    '--backup-log-every=100ms',
-                    '--backup-keep-log=1d',
-                ]
-                rig.failpoints[rig.victim].launch(f'{name}=panic')
-                rig.wait_for_panic(name, lambda: READY in rig.victim.log() and rig.write())
-                rig.restart_and_check()
-                # Despite the files that the crash left on the target, a full backup and the newest
-                # write must arrive.
-                at = revision(rig.victim)
-                wait_until(
-                    lambda: (
-                        f'\nmainstay_backup_log_revision {at}\n' in rig.victim.metrics()
-                        and list(target.glob('*/snapshots/*.json'))
-                    ),
-                    rig.victim.log,
-                )
+                crash_and_check(Rig(cluster), name)
 
     # Scenarios with three members.
 
@@ -442,8 +435,8 @@ class CrashTest(TestCase):
         for name in names:
             with self.round(name):
                 wait_until(
-                    lambda: fall_behind_and_crash(name),
-                    lambda: f'{name} was not reached\n{rig.cluster.logs()}',
+                    lambda name=name: fall_behind_and_crash(name),
+                    lambda name=name: f'{name} was not reached\n{rig.cluster.logs()}',
                 )
                 rig.wait_for_panic(name)
                 rig.restart_and_check()

@@ -43,10 +43,8 @@ class ProtocolTest(FastTestCase):
         self.assertEqual(
             request('PUT', '/failpoints', f'{DEFRAG}=print;afterCommit=return'), (204, '')
         )
-        self.assertEqual(
-            [request('GET', path)[1] for path in (f'/{DEFRAG}', '/afterCommit')],
-            ['print\n', 'return\n'],
-        )
+        self.assertEqual(request('GET', f'/{DEFRAG}')[1], 'print\n')
+        self.assertEqual(request('GET', '/afterCommit')[1], 'return\n')
         self.assertEqual(request('DELETE', f'/{DEFRAG}'), (204, ''))
         self.assertEqual(request('GET', f'/{DEFRAG}')[0], 404)
 
@@ -114,9 +112,8 @@ class ProtocolTest(FastTestCase):
         ).getresponse()
         self.assertIn(b'"created":true', responses.readline())
         member.put({'key': 'first'})
-        self.assertIn(
-            b'"events"', responses.readline()
-        )  # This response must have passed the failpoint.
+        # This response must have passed the failpoint.
+        self.assertIn(b'"events"', responses.readline())
         failpoints.enable('beforeSendWatchResponse', 'sleep("1h")')
         member.put({'key': 'second'})
         wait_until(lambda: failpoints.count('beforeSendWatchResponse'))

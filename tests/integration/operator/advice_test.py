@@ -94,7 +94,7 @@ class AdviceTest(FastTestCase):
             self.assertTrue(waiting.is_running())
 
     def test_only_a_terminal_hears_of_a_member_that_has_not_started_yet(self):
-        get = (
+        put = (
             'mainstayctl',
             'put',
             'k',
@@ -103,11 +103,11 @@ class AdviceTest(FastTestCase):
             '--endpoints',
             self.m.address,
         )
-        script = self.c.spawn(*get)
+        script = self.c.spawn(*put)
         screen, terminal = (
             self.enterContext(open(end, 'r+b', buffering=0)) for end in pty.openpty()
         )
-        person = self.c.spawn(*get, stderr=terminal)
+        person = self.c.spawn(*put, stderr=terminal)
         self.assertRegex(screen.readline(), b'^Hint: .* nothing listens there')
         self.m.start()
         for command in script, person:

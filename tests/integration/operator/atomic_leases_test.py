@@ -19,15 +19,10 @@ class AtomicLeasesTest(FastTestCase):
         member = self.member(f'--max-txn-ops={KEYS_PER_TXN}')
         member.call('lease/grant', {'ID': LEASE, 'TTL': 3600})
         for first in range(0, KEYS, KEYS_PER_TXN):
-            puts = [
-                {
-                    'request_put': {
-                        'key': encode(f'k{number:05}'),
-                        'lease': '0' if number % leased_every else LEASE,
-                    }
-                }
-                for number in range(first, first + KEYS_PER_TXN)
-            ]
+            puts = []
+            for number in range(first, first + KEYS_PER_TXN):
+                lease = '0' if number % leased_every else LEASE
+                puts.append({'request_put': {'key': encode(f'k{number:05}'), 'lease': lease}})
             member.call('kv/txn', {'success': puts})
         return member
 

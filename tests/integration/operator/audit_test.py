@@ -216,11 +216,9 @@ class AuditTest(FastTestCase):
             self.m.call('kv/txn', {'compare': [{'key': encode('k' * 1000)}] * 100})
         self.m.stop()
         files = [path.read_text() for path in self.path.parent.glob('audit*.log')]
+        results = [json.loads(line)['result'] for text in files for line in text.splitlines()]
         self.assertEqual(len(files), 2)
-        self.assertEqual(
-            sum(json.loads(line)['result'] == 'OK' for text in files for line in text.splitlines()),
-            12,
-        )
+        self.assertEqual(results.count('OK'), 12)
 
 
 if __name__ == '__main__':

@@ -63,7 +63,9 @@ class ClientsTest(FastTestCase):
             first.put({f'/registry/pods/{i}': 'x' * 400_000 for i in range(6)})
             match = self.shown(
                 third,
-                rf'\AKEYS.*\n/registry/pods/\* +(\w+) +{first.name} +{address_of(stalled)} +[1-9] +unread for \d+s\n'
+                r'\AKEYS.*\n'
+                rf'/registry/pods/\* +(\w+) +{first.name} +{address_of(stalled)} '
+                r'+[1-9] +unread for \d+s\n'
                 rf'/registry/pods/a\\x1b.* {second.name} .* 0 +current\n\Z',
                 'watchers',
                 '/registry/pods/',
@@ -172,23 +174,11 @@ class ClientsTest(FastTestCase):
         expiry = ssl.cert_time_to_seconds(idle.sock.getpeercert()['notAfter'])
 
         def listed():
-            connections = json.loads(
-                member.ctl(
-                    '--cacert',
-                    pem,
-                    '--cert',
-                    pem,
-                    '--key',
-                    pem,
-                    'clients',
-                    '--connections',
-                    '-w',
-                    'json',
-                )
-            )['connections']
-            return next(
-                (c for c in connections if c['client']['address'] == address_of(idle.sock)), None
-            )
+            tls = '--cacert', pem, '--cert', pem, '--key', pem
+            report = json.loads(member.ctl(*tls, 'clients', '--connections', '-w', 'json'))
+            for connection in report['connections']:
+                if connection['client']['address'] == address_of(idle.sock):
+                    return connection
 
         connection = wait_until(listed)
         self.assertEqual(connection['client']['user'], 'api-server')
@@ -196,11 +186,8 @@ class ClientsTest(FastTestCase):
 
         def metric():
             metrics = http_get(metrics_port, '/metrics')[1]
-            return float(
-                re.search(r'\nmainstay_client_certificate_expiry_timestamp_seconds (.*)', metrics)[
-                    1
-                ]
-            )
+            pattern = r'\nmainstay_client_certificate_expiry_timestamp_seconds (.*)'
+            return float(re.search(pattern, metrics)[1])
 
         self.assertEqual(metric(), expiry)
         idle.close()
@@ -224,9 +211,8 @@ class ClientsTest(FastTestCase):
                 )
             )
             bundle += ca.read_text()
-            issuers[name] = openssl(
-                'x509', '-in', ca, '-noout', '-fingerprint', '-sha256'
-            ).partition('=')[2][:11]
+            fingerprint = openssl('x509', '-in', ca, '-noout', '-fingerprint', '-sha256')
+            issuers[name] = fingerprint.partition('=')[2][:11]
             contexts[name] = tls_context(own, leaf, own)
         trusted = cluster.work / 'trusted.pem'
         trusted.write_text(bundle)

@@ -26,12 +26,10 @@ FAST_ELECTIONS = '--heartbeat-interval=50', '--election-timeout=500'
 
 
 def environment(**variables):
-    return {
-        **{
-            name: value for name, value in os.environ.items() if not name.lower().endswith('_proxy')
-        },
-        **variables,
+    kept = {
+        name: value for name, value in os.environ.items() if not name.lower().endswith('_proxy')
     }
+    return kept | variables
 
 
 def last_lines(*commands):
@@ -146,9 +144,8 @@ class ErrorHintTest(FastTestCase):
             [*tls, 'get', 'k'], [*tls, 'get', 'k', '--consistency=s'], [*tls, 'member', 'list']
         ):
             self.assertIn('cannot reach a quorum', line)
-        self.assertEqual(
-            [alone.get(path)[0] for path in ('/livez', '/readyz', '/health')], [200, 503, 503]
-        )
+        for path, status in ('/livez', 200), ('/readyz', 503), ('/health', 503):
+            self.assertEqual(alone.get(path)[0], status, path)
         waiting = alone.spawn_ctl('--command-timeout=60s', 'put', 'k', 'v', stdout=subprocess.PIPE)
         second.launch()
         self.assertEqual(waiting.process.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
@@ -169,13 +166,14 @@ class ErrorHintTest(FastTestCase):
             'v',
             stdout=subprocess.PIPE,
         )
-        wait_until(
-            lambda: any(
+
+        def has_rejected_a_put():
+            return any(
                 '"Put"' in line and '"Unavailable"' in line and not line.endswith(' 0')
                 for line in stuck.metrics().splitlines()
-            ),
-            stuck.log,
-        )
+            )
+
+        wait_until(has_rejected_a_put, stuck.log)
         healthy.resume()
         self.assertEqual(put.process.communicate(timeout=TIMEOUT_S)[0], b'OK\n')
         self.assertEqual(healthy.contents(), {'k': 'v'})
@@ -203,10 +201,8 @@ class ErrorHintTest(FastTestCase):
             frozen.address: 'does not respond',
             f'https://{frozen.address}': 'does not respond',
         }
-        for line, cause in zip(
-            last_lines(*(['--endpoints', endpoint, 'get', 'k'] for endpoint in causes)),
-            causes.values(),
-        ):
+        lines = last_lines(*(['--endpoints', endpoint, 'get', 'k'] for endpoint in causes))
+        for line, cause in zip(lines, causes.values(), strict=True):
             self.assertIn(cause, line)
 
 
@@ -221,16 +217,13 @@ class HashComparisonTest(FastTestCase):
 
         writer = threading.Thread(target=write)
         writer.start()
-        self.addCleanup(lambda: (stop.set(), writer.join()))
+        self.addCleanup(writer.join)
+        self.addCleanup(stop.set)  # Cleanups run in reverse order.
         for flags in [()] * 5 + [('--compare',)]:
-            hashes = [
-                row['HashKV']
-                for row in json.loads(
-                    leader.ctl('endpoint', 'hashkv', '--cluster', '-wjson', *flags)
-                )
-            ]
-            self.assertEqual(len(hashes), 3)
-            self.assertEqual(len({(each['hash'], each['hash_revision']) for each in hashes}), 1)
+            rows = json.loads(leader.ctl('endpoint', 'hashkv', '--cluster', '-wjson', *flags))
+            self.assertEqual(len(rows), 3, rows)
+            hashes = {(row['HashKV']['hash'], row['HashKV']['hash_revision']) for row in rows}
+            self.assertEqual(len(hashes), 1, rows)
 
     def test_compare_fails_unless_the_members_are_equal(self):
         one, other = self.member(), self.member()

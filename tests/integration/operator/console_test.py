@@ -65,9 +65,8 @@ class ConsoleTest(FastTestCase):
 
         opened = exchange(console, console.token)
         secret = json.loads(opened.text)['secret']
-        self.assertIsNone(
-            opened.getheader('Set-Cookie')
-        )  # A browser would send a cookie to every port of the host.
+        # A browser would send a cookie to every port of the host.
+        self.assertIsNone(opened.getheader('Set-Cookie'))
         self.assertIn('A browser has opened the link', console.process.log())
         self.assertEqual(call(console, secret).status, 200)
         for wrong in (None, '', console.token, secret[:-1]):
@@ -104,9 +103,9 @@ class ConsoleTest(FastTestCase):
             'http://127.0.0.1',
             f'http://127.0.0.1:{self.server.port}',
         ]
-        for headers in [{'Host': host} for host in hosts] + [
-            {'Origin': origin} for origin in origins
-        ]:
+        host_headers = [{'Host': host} for host in hosts]
+        origin_headers = [{'Origin': origin} for origin in origins]
+        for headers in host_headers + origin_headers:
             responses = [
                 request(console, 'GET', '/', **headers),
                 exchange(console, console.token, **headers),
@@ -152,18 +151,13 @@ class ConsoleTest(FastTestCase):
 
     def test_diffs_show_only_what_the_flag_allows_and_never_a_secret(self):
         for kind in ('ConfigMap', 'Secret'):
-            self.server.put(
-                {
-                    kind: json.dumps(
-                        {
-                            'apiVersion': 'v1',
-                            'kind': kind,
-                            'metadata': {'uid': 'u'},
-                            'data': {'a': 'hunter'},
-                        }
-                    )
-                }
-            )
+            stored = {
+                'apiVersion': 'v1',
+                'kind': kind,
+                'metadata': {'uid': 'u'},
+                'data': {'a': 'hunter'},
+            }
+            self.server.put({kind: json.dumps(stored)})
         self.server.put(
             {'kubeconfig': json.dumps({'apiVersion': 'v1', 'kind': 'Config', 'token': 'hunter'})}
         )

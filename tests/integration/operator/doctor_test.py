@@ -57,10 +57,11 @@ class DoctorTest(TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertEqual(path.stat().st_mode & 0o777, 0o600)
         with tarfile.open(path) as archive:
-            return done.stdout, {
+            files = {
                 entry.name.partition('/')[2]: archive.extractfile(entry).read().decode()
                 for entry in archive
             }
+        return done.stdout, files
 
     def test_a_bundle_goes_to_standard_output_but_not_into_a_data_directory(self):
         member = self.member()
@@ -119,11 +120,13 @@ class DoctorTest(TestCase):
             ],
         )
         self.assertLessEqual(max(map(len, m1.try_ctl('doctor').stdout.splitlines())), 100)
-        output, files = wait_until(
-            lambda: (
-                (bundle := self.read_bundle(m1)) and 'members/m1/server.log' in bundle[1] and bundle
-            )
-        )
+
+        def bundle_with_the_log():
+            output, files = self.read_bundle(m1)
+            if 'members/m1/server.log' in files:
+                return output, files
+
+        output, files = wait_until(bundle_with_the_log)
         self.assertIn('Not included: m2 does not respond', output)
         self.assertIn('Not included: m2 does not respond', files['README.txt'])
         self.assertIn('no quorum', files['doctor.txt'])
@@ -154,7 +157,8 @@ class DoctorTest(TestCase):
             member,
             [
                 'warning member-certs a certificate or CA of m1 expires in (19|20)d',
-                'ok client-certs at worst, the certificate "admin" from 127.0.0.1 expires in (89|90)d',
+                'ok client-certs at worst, the certificate "admin" from 127.0.0.1 '
+                'expires in (89|90)d',
                 'ok backups the newest verified backup is',
                 'ok compaction automatic',
             ],
@@ -245,13 +249,13 @@ class DoctorTest(TestCase):
             self.assertIn(
                 'permission denied', member.try_ctl(command, '--user=alice:SECRET-alice').stderr
             )
-        output, files = wait_until(
-            lambda: (
-                (bundle := self.read_bundle(member, '--user=root:SECRET-root'))
-                and 'data of 1 of 2 members' in bundle[0]
-                and bundle
-            )
-        )
+
+        def bundle_with_the_member():
+            output, files = self.read_bundle(member, '--user=root:SECRET-root')
+            if 'data of 1 of 2 members' in output:
+                return output, files
+
+        output, files = wait_until(bundle_with_the_member)
         own = f'members/{json.loads(files["status.json"])["members"][0]["id"]:x}/'
         self.assertEqual(
             sorted(files),

@@ -61,16 +61,13 @@ class HistoryTest(FastTestCase):
             member.put({'k2': 'other'})
             member.call('kv/put', {'key': encode('k'), 'value': encode('12345'), 'lease': lease})
             member.ctl(alice, *arguments, input=stdin)
+
+        def put_with_a_short_lease():
+            short_lease = member.call('lease/grant', {'TTL': 1})['ID']
+            return member.post('kv/put', {'key': encode('k'), 'lease': short_lease})[0] == 200
+
         # On a slow machine, the lease can expire before the put.
-        wait_until(
-            lambda: (
-                member.post(
-                    'kv/put',
-                    {'key': encode('k'), 'lease': member.call('lease/grant', {'TTL': 1})['ID']},
-                )[0]
-                == 200
-            )
-        )
+        wait_until(put_with_a_short_lease)
         wait_until(lambda: 'k' not in member.contents())
 
         listed = revisions(member, 'k', root)
@@ -91,16 +88,17 @@ class HistoryTest(FastTestCase):
         self.assertEqual(
             [r.get('client_address', '').split(':')[0] for r in listed], [''] + ['127.0.0.1'] * 9
         )
-        self.assertTrue(
-            all(began <= r['time_ms'] <= now_ms() and r['member'] == member.name for r in listed),
-            listed,
-        )
+        for row in listed:
+            self.assertGreaterEqual(row['time_ms'], began, listed)
+            self.assertLessEqual(row['time_ms'], now_ms(), listed)
+            self.assertEqual(row['member'], member.name, listed)
         self.assertRegex(
             member.ctl(
                 root, 'history', 'k', '--deletes', '--limit=1', f'--until={listed[5]["revision"]}'
             ),
             r'deleted at revision 7, \w+ ago, by a range delete that changed 2 keys\nUser: +alice\n'
-            r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n7 +\S+Z +range delete +- +alice .*\n\n.*--until=6',
+            r'Client: +127.0.0.1:\d+, connected to m1\n(.|\n)*\n'
+            r'7 +\S+Z +range delete +- +alice .*\n\n.*--until=6',
         )
         self.assertIn('permission denied', member.ctl_error(alice, 'history', 'k'))
         self.assertIn('permission denied', member.ctl_error(alice, 'get', 'k', '--at=-0s'))
@@ -233,7 +231,8 @@ class HistoryTest(FastTestCase):
         second.kill()
         self.assertRegex(
             third.ctl('history', 'k', '--consistency=s'),
-            r'unknown +put +3 B +unknown +unknown\n\nUnknown: No member has a record.*\nNot included: m1 ',
+            r'unknown +put +3 B +unknown +unknown\n\n'
+            r'Unknown: No member has a record.*\nNot included: m1 ',
         )
         self.assertRegex(
             third.ctl_error('get', 'k', '--at', between, '--consistency=s'),

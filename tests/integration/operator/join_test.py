@@ -170,13 +170,17 @@ class JoinTest(FastTestCase):
             '--enable-grpc-gateway=false',
             f'--listen-client-urls=http://{registry.address},{socket_url}',
         )
+
+        def retry(command):
+            wait_until(lambda: registry.try_ctl(*command.split()).returncode == 0, registry.log)
+
         for command in (
             'put /_etcd/registry/token/_config/size 1',
             'user add root:secret',
             'user grant-role root root',
             'auth enable',
         ):
-            wait_until(lambda: registry.try_ctl(*command.split()).returncode == 0, registry.log)
+            retry(command)
         (member,) = self.cluster(1).members
         flags = member.identity_flags()
         member.identity_flags = lambda: flags[: flags.index('--initial-cluster')]

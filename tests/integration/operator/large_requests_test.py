@@ -104,9 +104,8 @@ def responses(member, method, request):
     body = bytearray()
     while True:
         kind, flags, stream, payload = http2.read_frame(frames)
-        assert kind != http2.RST_STREAM and not (stream and flags & http2.END_STREAM), (
-            'the call has ended'
-        )
+        assert kind != http2.RST_STREAM, 'the call was reset'
+        assert not (stream and flags & http2.END_STREAM), 'the call has ended'
         body += payload if kind == http2.DATA else b''
         while len(body) >= (end := 5 + int.from_bytes(body[1:5], 'big')):
             yield memoryview(body)[5:end]
@@ -118,22 +117,16 @@ def websocket_message(frames):
     while True:
         flags, size = frames.read(2)
         assert flags & 15 == (0 if text else 1), flags
-        text += frames.read(
-            size if size < 126 else int.from_bytes(frames.read(2 if size == 126 else 8), 'big')
-        )
+        if size >= 126:  # The real size follows, in two or eight bytes.
+            size = int.from_bytes(frames.read(2 if size == 126 else 8), 'big')
+        text += frames.read(size)
         if flags & 128:
             return text
 
 
 def peak_mib(member):
-    return (
-        int(
-            re.search(
-                r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{member.process.pid}/status').read_text()
-            )[1]
-        )
-        >> 10
-    )
+    status = pathlib.Path(f'/proc/{member.process.pid}/status').read_text()
+    return int(re.search(r'VmHWM:\s*(\d+)', status)[1]) >> 10
 
 
 class LargeRequestsTest(FastTestCase):
@@ -157,7 +150,10 @@ class LargeRequestsTest(FastTestCase):
 
     def assert_values(self, kvs, count):
         self.assertEqual([bytes(select(kv, 1)[0]) for kv in kvs], keys(count))
-        self.assertTrue(all(bytes(select(kv, 5)[0]) == VALUE for kv in kvs))
+        keys_with_wrong_values = [
+            bytes(select(kv, 1)[0]) for kv in kvs if bytes(select(kv, 5)[0]) != VALUE
+        ]
+        self.assertEqual(keys_with_wrong_values, [])
 
     def assert_refused(self, member, txn, text):
         before = revision(member)
@@ -241,7 +237,8 @@ class LargeRequestsTest(FastTestCase):
         def utl(*arguments):
             # A process inherits the peak memory of its parent, so measure from a small parent.
             measure = (
-                'import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr); '
+                'import resource, subprocess, sys; '
+                'subprocess.run(sys.argv[1:], check=True, stdout=sys.stderr); '
                 'print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss >> 10)'
             )
             done = subprocess.run(
@@ -254,11 +251,8 @@ class LargeRequestsTest(FastTestCase):
                 self.assert_peak(int(done.stdout), 120)
 
         member = self.member_with_long_wal(160)
-        source, exported, restored = (
-            member.dir,
-            member.cluster.work / 'exported',
-            member.cluster.work / 'restored',
-        )
+        source = member.dir
+        exported, restored = member.cluster.work / 'exported', member.cluster.work / 'restored'
         utl('export', '--data-dir', source, '--output-dir', exported, '--storage-version', '3.7')
         member.dir = restored
         utl('snapshot', 'restore', source, *member.identity_flags())
@@ -283,11 +277,8 @@ class LargeRequestsTest(FastTestCase):
         self.assert_refused(member, expensive, 'too expensive')
         member.call('auth/user/add', {'name': 'guest', 'password': 'guest'})
         member.enable_auth()
-        member.headers = {
-            'Authorization': member.call(
-                'auth/authenticate', {'name': 'guest', 'password': 'guest'}
-            )['token']
-        }
+        login = member.call('auth/authenticate', {'name': 'guest', 'password': 'guest'})
+        member.headers = {'Authorization': login['token']}
         self.assertIn('permission denied', member.post('kv/txn', expensive)[1])
 
     def test_nesting_multiplies_cheap_operations_but_not_scans(self):
@@ -298,21 +289,19 @@ class LargeRequestsTest(FastTestCase):
             {'failure': [{'request_range': {**PREFIX, 'sort_target': 'VALUE'}}] * 64},
         ):
             self.assert_refused(member, {'success': [{'request_txn': inner}] * 5}, 'too expensive')
-        puts = [[{'request_put': {'key': encode(f'{i}/{j}')}} for j in range(64)] for i in range(5)]
-        member.call('kv/txn', {'success': [{'request_txn': {'success': ops}} for ops in puts]})
+        nested = []
+        for i in range(5):
+            puts = [{'request_put': {'key': encode(f'{i}/{j}')}} for j in range(64)]
+            nested.append({'request_txn': {'success': puts}})
+        member.call('kv/txn', {'success': nested})
         self.assertEqual(len(member.contents()), 320)
 
     def test_an_applied_transaction_is_never_reported_as_refused(self):
         member = self.member_with_values(20)
         for ranges in 20, 120:  # Too large for the gateway, and too large for gRPC.
             before = revision(member)
-            _, body = member.post(
-                'kv/txn',
-                {
-                    'success': [{'request_put': {'key': encode('a')}}]
-                    + [{'request_range': PREFIX}] * ranges
-                },
-            )
+            ops = [{'request_put': {'key': encode('a')}}] + [{'request_range': PREFIX}] * ranges
+            _, body = member.post('kv/txn', {'success': ops})
             self.assertEqual(revision(member), before + 1)
             self.assertEqual(json.loads(body)['message'], 'etcdserver: request timed out')
 

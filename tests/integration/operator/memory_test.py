@@ -50,13 +50,11 @@ class StalledCall:
         kind, flags, _, payload = http2.read_frame(self.input)
         if kind == http2.DATA:
             self.body += payload
-        return (
-            'reset'
-            if kind == http2.RST_STREAM
-            else 'trailers'
-            if kind == http2.HEADERS and flags & http2.END_STREAM
-            else None
-        )
+        if kind == http2.RST_STREAM:
+            return 'reset'
+        if kind == http2.HEADERS and flags & http2.END_STREAM:
+            return 'trailers'
+        return None
 
     def read_rest(self):
         """Reads the rest of the response. Returns 'reset' or 'trailers', depending on how the call
@@ -90,14 +88,8 @@ def load(member, work, prefix, keys, value_bytes):
 
 
 def peak_resident_bytes(member):
-    return (
-        int(
-            re.search(
-                r'VmHWM:\s*(\d+) kB', pathlib.Path(f'/proc/{member.process.pid}/status').read_text()
-            )[1]
-        )
-        << 10
-    )
+    status = pathlib.Path(f'/proc/{member.process.pid}/status').read_text()
+    return int(re.search(r'VmHWM:\s*(\d+) kB', status)[1]) << 10
 
 
 class MemoryTest(FastTestCase):
@@ -139,7 +131,8 @@ class MemoryTest(FastTestCase):
         for_keys = OPTIONS.puts * (len('small/000000000000') + 55)
         budget, peak = 150e6 + for_keys + 4 * MIB, peak_resident_bytes(member)
         print(
-            f'\n{OPTIONS.puts} puts: {before / 1e6:.0f} MB before, {peak / 1e6:.0f} MB at the peak, budget {budget / 1e6:.0f} MB'
+            f'\n{OPTIONS.puts} puts: {before / 1e6:.0f} MB before, '
+            f'{peak / 1e6:.0f} MB at the peak, budget {budget / 1e6:.0f} MB'
         )
         if not OPTIONS.no_rss:
             self.assertLessEqual(peak, budget)

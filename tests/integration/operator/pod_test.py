@@ -167,11 +167,12 @@ class PodTest(TestCase):
 
         def settled():
             members = self.try_ctl(0, 'member', 'list')
-            return (
-                members.count('\n') == members.count(', false') == replicas
-                and all(self.try_ctl(n, 'member', 'list') == members for n in range(1, replicas))
-                and members
+            if members.count('\n') != replicas or members.count(', false') != replicas:
+                return None
+            others_agree = all(
+                self.try_ctl(n, 'member', 'list') == members for n in range(1, replicas)
             )
+            return members if others_agree else None
 
         self.api.replicas = replicas
         surplus = [pod for pod in self.pods[replicas:] if pod.is_running()]
@@ -205,15 +206,13 @@ class PodTest(TestCase):
         self.stop_all()
         self.api.record, self.api.replicas = None, 3
         self.launch(0).expect_log('only 1 of 3 pods say that they are empty')
-        self.flags = [
-            '--command-timeout=10s'
-        ]  # Pod 1 has only one termination in which to shrink the cluster below.
+        # Pod 1 has only one termination in which to shrink the cluster below.
+        self.flags = ['--command-timeout=10s']
         self.assertEqual(self.scale(3), members)
         self.flags = []
         self.assert_value(0, 'kept')
-        self.wait(
-            lambda: not (self.work / '0/data/member/log.incomplete').exists()
-        )  # It may vote again.
+        # Wait until pod 0 may vote again.
+        self.wait(lambda: not (self.work / '0/data/member/log.incomplete').exists())
 
         # Pod 2 is down while the StatefulSet shrinks, and later returns with the volume of a
         # removed member.
@@ -315,9 +314,8 @@ class PodTest(TestCase):
         # The old volume has a quorum by itself, so it must not start before the restore has created
         # the record.
         self.api.replicas = 2
-        self.flags.append(
-            '--command-timeout=30s'
-        )  # A pod with data starts if the API does not respond in time.
+        # A pod with data starts if the API does not respond in time.
+        self.flags.append('--command-timeout=30s')
         self.wait_for_log(1, 'this volume has data, but a restore is requested')
         self.flags.pop()
         self.assertNotIn(READY, self.pods[1].log())

@@ -44,11 +44,11 @@ class QuorumLossTest(FastTestCase):
         )
 
     def assert_refused(self, text, members, *arguments):
-        done = wait_until(
-            lambda: text in (done := recover(members, *arguments)).stderr and done,
-            lambda: recover(members, *arguments),
-            interval=0.2,
-        )
+        def refusal():
+            done = recover(members, *arguments)
+            return done if text in done.stderr else None
+
+        done = wait_until(refusal, lambda: recover(members, *arguments), interval=0.2)
         self.assertEqual(done.returncode, 1)
         self.assertEqual(done.stdout, '')
 
@@ -103,12 +103,12 @@ class QuorumLossTest(FastTestCase):
         leader.log_in()
         other.pause()
         leader.begin_call('kv/put', {'key': encode('last'), 'value': encode('v')})
-        wait_until(
-            lambda: (
-                leader.metric('mainstay_raft_last_entry_index')
-                > leader.metric('etcd_server_proposals_committed_total')
-            )
-        )
+
+        def has_uncommitted_entries():
+            last_index = leader.metric('mainstay_raft_last_entry_index')
+            return last_index > leader.metric('etcd_server_proposals_committed_total')
+
+        wait_until(has_uncommitted_entries)
         other.kill()
         # While the member still leads, the command would try to log in until its dial timeout.
         wait_until(lambda: leader.metric('etcd_server_has_leader') == 0)
@@ -178,7 +178,8 @@ class QuorumLossTest(FastTestCase):
 
     def test_a_connected_survivor_cannot_be_left_out(self):
         first, second, *others = self.cluster(4).start()
-        first.enable_auth()  # The member list now needs a login, so the command cannot find the second survivor.
+        # The member list will need a login, so the command cannot find the second survivor.
+        first.enable_auth()
         for member in others:
             member.kill()
         self.assert_refused('which could not be compared', [first])

@@ -19,23 +19,18 @@ class QuotaTest(FastTestCase):
             member.ctl_error('put', '/registry/pods/c', '3'),
             '(?s)prefix quota exceeded.*/registry/pods/ holds 2 keys',
         )
-        self.assertEqual(
-            member.wait_for_entry(
-                'a write exceeds a prefix quota; delete keys under the prefix or raise the quota'
-            )['prefix'],
-            '/registry/pods/',
+        warning = member.wait_for_entry(
+            'a write exceeds a prefix quota; delete keys under the prefix or raise the quota'
         )
+        self.assertEqual(warning['prefix'], '/registry/pods/')
         self.assertRegex(
             member.ctl('quota', 'list'),
             r'(?s)/registry/pods/ +2 of 2 +\d+ B of 1.6 MB.*/registry/jobs/ +1 of 2',
         )
         (listed,) = json.loads(member.ctl('quota', 'list', '-w', 'json'))['quotas']
         self.assertEqual(listed['quota'], {'pattern': '/registry/*/', 'bytes': 1572864, 'keys': 2})
-        wait_until(
-            lambda: re.search(
-                r'^mainstay_prefix_quota_used_ratio.* 1$', member.metrics(), re.MULTILINE
-            )
-        )
+        quota_is_used_up = r'^mainstay_prefix_quota_used_ratio.* 1$'
+        wait_until(lambda: re.search(quota_is_used_up, member.metrics(), re.MULTILINE))
         self.assertNotIn(
             '/registry', member.metrics(), 'metrics need no login, so they must not show keys'
         )
@@ -103,12 +98,8 @@ class QuotaTest(FastTestCase):
     def test_no_client_raises_the_private_alarm(self):
         member = self.member()
         for action in 'ACTIVATE', 'GET':
-            self.assertEqual(
-                member.post('maintenance/alarm', {'action': action, 'memberID': 1, 'alarm': 1001})[
-                    0
-                ],
-                400,
-            )
+            request = {'action': action, 'memberID': 1, 'alarm': 1001}
+            self.assertEqual(member.post('maintenance/alarm', request)[0], 400, action)
 
     def test_quotas_survive_a_snapshot_and_its_restore(self):
         member = self.member()
@@ -139,7 +130,8 @@ class QuotaTest(FastTestCase):
         )
         self.assertRegex(
             member.ctl('quota', 'status'),
-            r'(?s)17 MB of 17 MB \(101%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*/registry/secrets/ +17 ',
+            r'(?s)17 MB of 17 MB \(101%\).*NOSPACE alarm: +active.*Reserve: +1.0 MB.*'
+            r'/registry/secrets/ +17 ',
         )
         self.assertRegex(member.ctl('quota', 'status', '/vital/'), r'/vital/ +1 ')
         deleted = member.call('kv/deleterange', {'key': encode('/registry/secrets/0')})

@@ -59,13 +59,11 @@ class ClientCostTest(FastTestCase):
             )
 
         top = wait_until(first_of_three, member.log)
-        self.assertEqual(
-            [
-                top[name]
-                for name in ('address', 'several-connections', 'method', 'prefix', 'ranges')
-            ],
-            ['%s:%d' % heavy.sock.getsockname(), False, '/etcdserverpb.KV/Range', '', True],
-        )
+        self.assertEqual(top['address'], '%s:%d' % heavy.sock.getsockname())
+        self.assertIs(top['several-connections'], False)
+        self.assertEqual(top['method'], '/etcdserverpb.KV/Range')
+        self.assertEqual(top['prefix'], '')
+        self.assertIs(top['ranges'], True)
 
     def test_the_cost_of_an_open_watch_is_attributed_to_its_user(self):
         member = self.member('--client-cost-log-interval=1s')
@@ -75,15 +73,10 @@ class ClientCostTest(FastTestCase):
 
         def watcher():
             member.put({'/jobs/a': 'v' * 100000})
-            return next(
-                (
-                    c
-                    for line in member.log_entries(COSTS)
-                    for c in line['clients']
-                    if c['sent-bytes'] > 100000
-                ),
-                None,
-            )
+            for line in member.log_entries(COSTS):
+                for client in line['clients']:
+                    if client['sent-bytes'] > 100000:
+                        return client
 
         found = wait_until(watcher, member.log, interval=0.1)
         self.assertEqual(found['method'], '/etcdserverpb.Watch/Watch')
@@ -124,10 +117,8 @@ class SlowRequestTest(FastTestCase):
 
     def test_the_user_is_taken_from_the_client_certificate(self):
         (member,) = self.cluster(1).members
-        pem, url = (
-            self_signed_certificate(member.cluster.work, 'apiserver'),
-            'https://' + member.address,
-        )
+        pem = self_signed_certificate(member.cluster.work, 'apiserver')
+        url = 'https://' + member.address
         member.start(
             *ALL_ARE_SLOW,
             '--listen-client-urls',
@@ -176,11 +167,8 @@ class SlowRequestTest(FastTestCase):
         for _ in range(500):
             post_on(client, 'kv/range', ALL_KEYS)
         client.request('GET', '/metrics')
-        counts = dict(
-            re.findall(
-                r'^mainstay_slow_(\w+)_total (\d+)', client.getresponse().read().decode(), re.M
-            )
-        )
+        metrics = client.getresponse().read().decode()
+        counts = dict(re.findall(r'^mainstay_slow_(\w+)_total (\d+)', metrics, re.M))
         member.stop()
         logged = len(member.log_entries(STATS))
         self.assertEqual(counts, {'requests': '500', 'request_lines_suppressed': str(500 - logged)})

@@ -54,7 +54,8 @@ class SavedSnapshotTest(SnapshotTest):
         for i in range(20):
             source.put({f'k{i % 7}': str(i)})
         source.call('kv/deleterange', {'key': encode('k0')})
-        source.ctl('snapshot', 'save', snapshot := source.cluster.work / 'snapshot.db')
+        snapshot = source.cluster.work / 'snapshot.db'
+        source.ctl('snapshot', 'save', snapshot)
 
         exact = self.restore_three(snapshot)
         self.assertEqual(state(exact), state(source))
@@ -91,12 +92,8 @@ class DeadMemberTest(SnapshotTest):
             (f'{dead.dir}/member/',),
         ):
             self.assertEqual(self.member_from_snapshot(*source).contents(), written)
-        self.assertEqual(
-            json.loads(utl('snapshot', 'status', dead.dir / 'member/snap/db', '-wjson'))[
-                'revision'
-            ],
-            7,
-        )
+        status = json.loads(utl('snapshot', 'status', dead.dir / 'member/snap/db', '-wjson'))
+        self.assertEqual(status['revision'], 7)
         self.assertEqual(json.loads(utl('hashkv', dead.dir, '-wjson'))['hashRevision'], 7)
         self.assertEqual(
             utl('snapshot', 'get', dead.dir, 'only in the WAL 4', '--print-value-only'), '2\n'

@@ -26,7 +26,7 @@ CLOSED = 'closed a connection whose certificate is no longer trusted'
 def bundle(path, *certificates):
     """Atomically replaces the file with the given certificates, and returns its path."""
     part = path.with_suffix('.part')
-    part.write_bytes(b''.join(c.read_bytes() for c in certificates))
+    part.write_bytes(b''.join(certificate.read_bytes() for certificate in certificates))
     return part.rename(path)
 
 
@@ -169,10 +169,8 @@ class TlsFileTest(FastTestCase):
     def test_a_client_whose_ca_is_removed_loses_its_connections_on_every_port(self):
         (member,) = self.cluster(1).members
         work = member.cluster.work
-        server, client = (
-            self_signed_certificate(work, 'server'),
-            self_signed_certificate(work, 'client'),
-        )
+        server = self_signed_certificate(work, 'server')
+        client = self_signed_certificate(work, 'client')
         ca = bundle(work / 'ca', server, client)
         tls, metrics = member.cluster.reserve_port(), member.cluster.reserve_port()
         member.start(
@@ -182,11 +180,9 @@ class TlsFileTest(FastTestCase):
             f'--trusted-ca-file={ca}',
             f'--listen-metrics-urls=https://127.0.0.1:{metrics}',
         )
-        watch, websocket, scrape = (
-            self.https(tls, client),
-            self.https(tls, client),
-            self.https(metrics, client),
-        )
+        watch = self.https(tls, client)
+        websocket = self.https(tls, client)
+        scrape = self.https(metrics, client)
         watch.request('POST', '/v3/watch', '{"create_request":{"key":"YQ=="}}')
         websocket.request(
             'GET',
@@ -204,13 +200,11 @@ class TlsFileTest(FastTestCase):
         bundle(ca, server)
         for connection in watch, websocket, scrape:
             self.wait_until_closed(connection)
-        wait_until(
-            lambda: (
-                sorted(line['endpoint'] for line in member.log_entries(CLOSED))
-                == ['client', 'client', 'metrics']
-            ),
-            member.log,
-        )
+
+        def closed_endpoints():
+            return sorted(line['endpoint'] for line in member.log_entries(CLOSED))
+
+        wait_until(lambda: closed_endpoints() == ['client', 'client', 'metrics'], member.log)
         self.assertEqual(member.get('/readyz')[0], 200)
 
     def test_a_member_whose_ca_is_removed_is_disconnected_in_both_directions(self):
@@ -222,18 +216,16 @@ class TlsFileTest(FastTestCase):
         for member in cluster.members:
             member.peer_url = member.peer_url.replace('http:', 'https:')
         for member in cluster.members:
+            trusted = bundle(cluster.work / f'{member.name}.ca', *own.values())
             member.launch(
                 f'--peer-cert-file={own[member]}',
                 f'--peer-key-file={own[member]}',
-                f'--peer-trusted-ca-file={bundle(cluster.work / f"{member.name}.ca", *own.values())}',
+                f'--peer-trusted-ca-file={trusted}',
             )
-        self.assertTrue(first.wait_ready() and second.wait_ready())
-        wait_until(
-            lambda: (
-                len(first.log_entries('established TCP streaming connection with remote peer')) >= 4
-            ),
-            first.log,
-        )
+        self.assertTrue(first.wait_ready(), first.log())
+        self.assertTrue(second.wait_ready(), second.log())
+        established = 'established TCP streaming connection with remote peer'
+        wait_until(lambda: len(first.log_entries(established)) >= 4, first.log)
         bundle(cluster.work / 'm1.ca', own[first])
         self.assertEqual(first.wait_for_entry(CLOSED)['endpoint'], 'peer')
         first.wait_for_entry(
@@ -253,10 +245,8 @@ class TlsFileTest(FastTestCase):
             f'--cert-file={server}',
             f'--key-file={server}',
         )
-        members_ca, clients_ca = (
-            bundle(work / 'members', server, other),
-            bundle(work / 'clients', client, other),
-        )
+        members_ca = bundle(work / 'members', server, other)
+        clients_ca = bundle(work / 'clients', client, other)
         proxy = member.cluster.spawn(
             'mainstay',
             'grpc-proxy',
@@ -299,24 +289,8 @@ class TlsFileTest(FastTestCase):
     def test_rsa_keys_of_1024_bits_work_as_with_etcd(self):
         (member,) = self.cluster(1).members
         weak = member.cluster.work / 'weak.pem'
-        weak.write_bytes(
-            subprocess.run(
-                [
-                    'openssl',
-                    'req',
-                    '-x509',
-                    '-newkey',
-                    'rsa:1024',
-                    '-nodes',
-                    '-keyout',
-                    '-',
-                    '-subj',
-                    '/CN=a',
-                ],
-                check=True,
-                capture_output=True,
-            ).stdout
-        )
+        command = 'openssl req -x509 -newkey rsa:1024 -nodes -keyout - -subj /CN=a'
+        weak.write_bytes(subprocess.run(command.split(), check=True, capture_output=True).stdout)
         member.start(
             f'--listen-client-urls=https://127.0.0.1:{member.port}',
             f'--cert-file={weak}',

@@ -34,20 +34,14 @@ class StatusTest(FastTestCase):
             third, f'2 of 3 voters healthy; cannot survive.*{first.name} [^\n]*does not respond'
         )
         self.assertLessEqual(max(map(len, shown.stdout.splitlines())), 100)
-        self.assertEqual(
-            self.wait_for(
-                third, f'cannot stop.*{first.name} does not respond', '--can-stop', second.name
-            ).returncode,
-            1,
+        shown = self.wait_for(
+            third, f'cannot stop.*{first.name} does not respond', '--can-stop', second.name
         )
+        self.assertEqual(shown.returncode, 1)
         self.assertEqual(third.get('/can-stop')[0], 503)
         wait_until(lambda: third.get(f'/can-stop?name={first.name}')[0] == 200)
-        wait_until(
-            lambda: (
-                '\nmainstay_failure_tolerance 0\nmainstay_failure_tolerance_when_healthy 1\n'
-                in re.sub('#.*\n', '', third.metrics())
-            )
-        )
+        tolerances = '\nmainstay_failure_tolerance 0\nmainstay_failure_tolerance_when_healthy 1\n'
+        wait_until(lambda: tolerances in re.sub('#.*\n', '', third.metrics()))
 
         second.kill()
         self.assertEqual(self.wait_for(third, 'no quorum.*has no leader').returncode, 1)
@@ -87,13 +81,8 @@ class StatusTest(FastTestCase):
             member,
             f'1 of 1 voters.*NOSPACE on {member.name}.*{name} +learner [^\n]*has never started',
         )
-        self.assertEqual(
-            [
-                member.try_ctl('status', '--can-stop', who).returncode
-                for who in (name, member.name, 'nobody', '')
-            ],
-            [0, 1, 128, 128],
-        )
+        for who, code in (name, 0), (member.name, 1), ('nobody', 128), ('', 128):
+            self.assertEqual(member.try_ctl('status', '--can-stop', who).returncode, code, who)
         self.assertEqual(member.get('/can-stop?name=nobody')[0], 404)
 
 

@@ -23,14 +23,8 @@ from tests.harness import (
 
 
 def put_in_one_txn(member, keys, value='v'):
-    member.call(
-        'kv/txn',
-        {
-            'success': [
-                {'request_put': {'key': encode(key), 'value': encode(value)}} for key in keys
-            ]
-        },
-    )
+    puts = [{'request_put': {'key': encode(key), 'value': encode(value)}} for key in keys]
+    member.call('kv/txn', {'success': puts})
 
 
 class MessageTest(FastTestCase):
@@ -38,18 +32,10 @@ class MessageTest(FastTestCase):
         defaults = dict(
             re.findall(r"^  --(\S+) '(.*)'$", run('mainstay', '--help=all').stdout, re.M)
         )
-        self.assertEqual(
-            [
-                defaults[name]
-                for name in (
-                    'snapshot-count',
-                    'pre-vote',
-                    'warning-apply-duration',
-                    'listen-peer-urls',
-                )
-            ],
-            ['10000', 'true', '100ms', 'http://localhost:2380'],
-        )
+        self.assertEqual(defaults['snapshot-count'], '10000')
+        self.assertEqual(defaults['pre-vote'], 'true')
+        self.assertEqual(defaults['warning-apply-duration'], '100ms')
+        self.assertEqual(defaults['listen-peer-urls'], 'http://localhost:2380')
         with unittest.mock.patch.dict(
             os.environ, ETCD_DISCOVERY_PASSWORD='hunter2', ETCD_ROOT_PASSWORD='hunter2'
         ):
@@ -70,7 +56,8 @@ class MessageTest(FastTestCase):
             '"v2-deprecation":"write-only"',
             'Skipping defragmentation',
             '--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8',
-            '--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced',
+            '--v2-deprecation is deprecated and scheduled for removal in v3.8. '
+            'The default value is enforced',
         ):
             self.assertIn(text, member.log())
 
@@ -129,7 +116,7 @@ class MessageTest(FastTestCase):
         )
         for member in cluster.members:
             member.peer_url = member.peer_url.replace('http', 'https')
-        for member, file in zip(cluster.members, files):
+        for member, file in zip(cluster.members, files, strict=True):
             member.launch(
                 '--peer-cert-file',
                 file,
@@ -181,20 +168,18 @@ class ProfileTest(FastTestCase):
 
     def test_the_heap_profile_names_the_allocating_functions(self):
         member = self.member('--enable-pprof')
-        if not re.search(
-            rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()
-        ):  # Its file name, or the prefix of its messages.
+        # Look for jemalloc's file name, or for the prefix of its messages.
+        if not re.search(rb'libjemalloc\.so|<jemalloc>', member.binary.read_bytes()):
             self.skipTest('this build does not use jemalloc')
         with unittest.mock.patch.dict(os.environ, MALLOC_CONF='prof:true'):
             if 'Invalid conf pair: prof:true' in run('mainstay', '--version').stderr:
                 self.skipTest("this build's jemalloc lacks profiling")
-        wait_until(
-            lambda: (
-                member.put({'k': 'v' * 500000})
-                and b'Applier' in self.profile_under_load(member, 'heap')
-            ),
-            member.log,
-        )
+
+        def profile_names_the_applier():
+            member.put({'k': 'v' * 500000})
+            return b'Applier' in self.profile_under_load(member, 'heap')
+
+        wait_until(profile_names_the_applier, member.log)
 
 
 class CommandLineTest(FastTestCase):

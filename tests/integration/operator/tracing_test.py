@@ -31,17 +31,17 @@ def attributes_of(key_values):
 def span_of(message):
     span = decode(message)
     return Span(
-        span[1][0].hex(),
-        span[2][0].hex(),
-        span[4][0].hex(),
-        span[3][0].decode(),
-        span[5][0].decode(),
-        span[6][0],
-        span[7][0],
-        span[8][0],
-        attributes_of(span[9]),
-        [decode(event)[2][0].decode() for event in span[11]],
-        [dict(decode(status)) for status in span[15]],
+        trace=span[1][0].hex(),
+        id=span[2][0].hex(),
+        parent=span[4][0].hex(),
+        state=span[3][0].decode(),
+        name=span[5][0].decode(),
+        kind=span[6][0],
+        began=span[7][0],
+        ended=span[8][0],
+        attributes=attributes_of(span[9]),
+        events=[decode(event)[2][0].decode() for event in span[11]],
+        status=[dict(decode(status)) for status in span[15]],
     )
 
 
@@ -57,17 +57,17 @@ class ExportHandler(socketserver.StreamRequestHandler):
                 flags = 0
             elif payload:
                 body += payload
+                increment = len(payload).to_bytes(4, 'big')
                 self.wfile.write(
-                    b''.join(
-                        http2.frame(http2.WINDOW_UPDATE, 0, s, len(payload).to_bytes(4, 'big'))
-                        for s in (0, stream)
-                    )
+                    http2.frame(http2.WINDOW_UPDATE, 0, 0, increment)
+                    + http2.frame(http2.WINDOW_UPDATE, 0, stream, increment)
                 )
         code = collector.errors.pop(0) if collector.errors else 0
         if code == 0:
             collector.accept(body[5:])
         self.wfile.write(http2.grpc_response(stream, code))
-        self.rfile.read()  # Closing first could reset the connection before the member has read the response.
+        # Closing first could reset the connection before the member has read the response.
+        self.rfile.read()
 
 
 class Collector(Background, socketserver.TCPServer):
@@ -79,13 +79,11 @@ class Collector(Background, socketserver.TCPServer):
         self.address_family = socket.AF_UNIX if path else socket.AF_INET
         super().__init__(path or ('127.0.0.1', 0), ExportHandler)
         self.address = f'unix://{path}' if path else '%s:%d' % self.server_address
-        self.awake, self.errors, self.spans, self.resource, self.received = (
-            threading.Event(),
-            [],
-            {},
-            None,
-            b'',
-        )
+        self.awake = threading.Event()
+        self.errors = []
+        self.spans = {}
+        self.resource = None
+        self.received = b''
         self.awake.set()
         self.start()
 
@@ -186,20 +184,18 @@ class TracingTest(FastTestCase):
             ),
         }
         for method, (name, attributes) in expected.items():
-            (server,), (child,) = (
-                self.collector.named('etcdserverpb.' + method),
-                self.collector.named(name),
-            )
-            self.assertEqual(server.kind, 2)
-            self.assertEqual(server.parent, '')
+            (server,) = self.collector.named('etcdserverpb.' + method)
+            (child,) = self.collector.named(name)
+            self.assertEqual(server.kind, 2, server)
+            self.assertEqual(server.parent, '', server)
             self.assertEqual(server.attributes['rpc.method'], server.name)
-            self.assertEqual(child.kind, 1)
-            self.assertEqual(child.trace, server.trace)
-            self.assertEqual(child.parent, server.id)
-            self.assertEqual(child.attributes, attributes)
-            self.assertTrue(
-                server.began <= child.began <= child.ended <= server.ended, (server, child)
-            )
+            self.assertEqual(child.kind, 1, child)
+            self.assertEqual(child.trace, server.trace, child)
+            self.assertEqual(child.parent, server.id, child)
+            self.assertEqual(child.attributes, attributes, child)
+            self.assertLessEqual(server.began, child.began, (server, child))
+            self.assertLessEqual(child.began, child.ended, (server, child))
+            self.assertLessEqual(child.ended, server.ended, (server, child))
         self.assertEqual(len({span.trace for span in self.collector.spans.values()}), len(expected))
         self.assertEqual(
             self.collector.named('put')[0].events, ['Send raft proposal', 'Receive raft result']
@@ -271,16 +267,13 @@ class TracingTest(FastTestCase):
                 )
         dropped_while_full = spans_metric(member, 'dropped')
         self.collector.awake.set()
+
+        def exported_or_dropped():
+            return spans_metric(member, 'exported') + spans_metric(member, 'dropped')
+
         # Each request has two spans. The last, incomplete batch is left for the member to export
         # when it stops.
-        wait_until(
-            lambda: (
-                spans_metric(member, 'exported') + spans_metric(member, 'dropped')
-                > 2 * requests - 100
-            ),
-            member.log,
-            interval=0.1,
-        )
+        wait_until(lambda: exported_or_dropped() > 2 * requests - 100, member.log, interval=0.1)
         dropped = spans_metric(member, 'dropped')
         member.stop()
         self.assertEqual(len(self.collector.spans) + dropped, 2 * requests)
@@ -300,12 +293,10 @@ class TracingTest(FastTestCase):
         self.collector.errors = [UNAVAILABLE] * 1000
         member.put({'a': ''})
         member.stop()
-        self.assertEqual(
-            member.wait_for_entry('dropped the records that could not be written before shutdown')[
-                'records'
-            ],
-            2,
+        line = member.wait_for_entry(
+            'dropped the records that could not be written before shutdown'
         )
+        self.assertEqual(line['records'], 2)
 
 
 if __name__ == '__main__':

@@ -20,9 +20,8 @@ HOT_VALUE = json.dumps(
         }
     }
 )
-LEAVE_SCREEN = (
-    b'\x1b[?1049l'  # An xterm returns to its previous content when it receives these bytes.
-)
+# An xterm returns to its previous content when it receives these bytes.
+LEAVE_SCREEN = b'\x1b[?1049l'
 
 
 def write_hot_key(member, times):
@@ -124,12 +123,8 @@ class UsageTest(FastTestCase):
         self.assertRegex(top, r'NAMESPACE\n7 .* team-b\n')
         self.assertRegex(top, rf' {leader.name} +127.0.0.2:{connection.sock.getsockname()[1]} ')
         self.assertIn(f'Not included: {third.name} ', top)
-        self.assertEqual(
-            json.loads(follower.ctl('top', '--since=-10m', '-w', 'json'))['writes']['total'][
-                'writes'
-            ],
-            7,
-        )
+        report = json.loads(follower.ctl('top', '--since=-10m', '-w', 'json'))
+        self.assertEqual(report['writes']['total']['writes'], 7)
         self.assertLessEqual(max(map(len, (du + top).splitlines())), 100)
 
     def test_top_sums_up_the_reads_of_all_members_and_shows_their_latency(self):

@@ -75,11 +75,10 @@ class VerdictTest(TestCase):
 
     def view(self, name):
         """Returns a line of the form 'VERDICT CHECK SUMMARY' for each finding of a view."""
-        text = (
-            call(self.console, self.secret, 'Findings').text
-            if name == 'console'
-            else self.endpoint.try_ctl(*name.split(), '-w', 'json').stdout
-        )
+        if name == 'console':
+            text = call(self.console, self.secret, 'Findings').text
+        else:
+            text = self.endpoint.try_ctl(*name.split(), '-w', 'json').stdout
         report = json.loads(text)
         self.assertNotIn('5e5e5e5e5e', text)  # A part of the backup key.
         return '\n'.join(
@@ -92,18 +91,21 @@ class VerdictTest(TestCase):
         those about backups.
         """
         verdict, check = pattern.split()[:2]
-        commands = ['doctor', 'status'] + ['backup status'] * check.startswith('backup')
+        commands = ['doctor', 'status']
+        if check.startswith('backup'):
+            commands.append('backup status')
 
         def named():
-            return all(
-                re.search('^' + pattern, self.view(name), re.M) for name in commands + ['console']
-            ) and (verdict == 'ok' or all(map(printed, commands)))
+            views = [*commands, 'console']
+            if not all(re.search('^' + pattern, self.view(name), re.M) for name in views):
+                return False
+            return verdict == 'ok' or all(map(printed, commands))
 
         def printed(command):
             done = self.endpoint.try_ctl(*command.split())
-            return re.search(pattern, ' '.join(done.stdout.split()), re.I) and (
-                verdict != 'failure' or done.returncode != 0
-            )
+            if verdict == 'failure' and done.returncode == 0:
+                return False
+            return re.search(pattern, ' '.join(done.stdout.split()), re.I)
 
         wait_until(named, lambda: f'{pattern} in\n{self.view("console")}', timeout=60, interval=0.2)
 
@@ -191,10 +193,8 @@ class VerdictTest(TestCase):
         for member in self.c.members:
             member.kill()
             member.dir = member.dir if member is m3 else member.dir.with_suffix('.restored')
-        plan = re.search(
-            r'--plan (\S+)',
-            self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout,
-        )[1]
+        output = self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout
+        plan = re.search(r'--plan (\S+)', output)[1]
         for member in m1, m2:
             self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
         start_together([m1, m2], '--auto-compaction-retention=0')
@@ -211,7 +211,12 @@ class VerdictTest(TestCase):
         self.c.wait_until_archived(m1)
         self.c.kill()
         m1.launch()
-        done = wait_until(lambda: (seen := m1.try_ctl('backup', 'status')).stdout and seen, m1.log)
+
+        def status_with_output():
+            done = m1.try_ctl('backup', 'status')
+            return done if done.stdout else None
+
+        done = wait_until(status_with_output, m1.log)
         self.assertRegex(
             done.stdout,
             r'(?s)Backups: +UNKNOWN.*revision 1.*Lineage:.*RESTORABLE.*without a quorum',

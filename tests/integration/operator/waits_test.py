@@ -58,7 +58,7 @@ class WaitsTest(FastTestCase):
     def test_one_signal_releases_a_lock_and_a_second_ends_a_release_that_hangs(self):
         member = self.member()
         first, second = holders = [member.spawn_ctl('lock', '--ttl=600', name) for name in 'ab']
-        for holder, name in zip(holders, 'ab'):
+        for holder, name in zip(holders, 'ab', strict=True):
             holder.expect_log(name + '/')
         first.process.terminate()
         self.assertEqual(first.process.wait(TIMEOUT_S), 0)

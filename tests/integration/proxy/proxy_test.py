@@ -31,15 +31,23 @@ SHARED = 'etcd_grpc_proxy_watchers_coalescing_total'
 def metric(port, name):
     text = http_get(port, '/proxy/metrics' if 'proxy' in name else '/metrics')[1]
     found = re.search(rf'(?m)^{name} (.*)', text)
-    return (
-        float(found[1]) if found else None
-    )  # The counters of a method appear with its first call.
+    # The counters of a method appear with its first call.
+    return float(found[1]) if found else None
 
 
 def wait_for_metric(port, name, value):
     wait_until(
         lambda: metric(port, name) == value, lambda: f'{name} is {metric(port, name)}, not {value}'
     )
+
+
+def proxy_metrics(port):
+    return http_get(port, '/proxy/metrics')[1]
+
+
+def repeated_calls(count, path, request):
+    """Returns the frames of `count` identical gRPC calls, each on a stream of its own."""
+    return b''.join(http2.grpc_call(2 * i + 1, path, request) for i in range(count))
 
 
 def set_window(size):
@@ -84,7 +92,7 @@ class ProxyTest(TestCase):
             f'--endpoints={endpoints}',
             'start',
             f'--listen-addr=127.0.0.1:{port}',
-            *(f.replace('PORT', str(port)) for f in flags),
+            *(flag.replace('PORT', str(port)) for flag in flags),
         )
         self.running.expect_log(
             'started gRPC proxy' if kind == 'grpc-proxy' else 'ready to proxy client requests'
@@ -205,21 +213,10 @@ class ProxyTest(TestCase):
             socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client,
             client.makefile('rb') as responses,
         ):
-            client.sendall(
-                http2.PREFACE
-                + set_window(0)
-                + b''.join(
-                    http2.grpc_call(
-                        2 * i + 1, '/etcdserverpb.KV/Range', field(1, b'k') + field(2, b'l')
-                    )
-                    for i in range(12)
-                )
-            )
-            wait_until(
-                lambda: re.search(
-                    r'handled_total.*"Range".* ([4-9]|1\d)\n', http_get(port, '/proxy/metrics')[1]
-                )
-            )
+            calls = repeated_calls(12, '/etcdserverpb.KV/Range', field(1, b'k') + field(2, b'l'))
+            client.sendall(http2.PREFACE + set_window(0) + calls)
+            at_least_four_handled = r'handled_total.*"Range".* ([4-9]|1\d)\n'
+            wait_until(lambda: re.search(at_least_four_handled, proxy_metrics(port)))
             self.assertEqual(self.ctl(port, 'get', 'other', '--prefix'), [])
             # Four responses fill the connection's 32 MiB. The fifth call is the other client's.
             self.assertEqual(metric(member.port, started), 5)
@@ -237,22 +234,10 @@ class ProxyTest(TestCase):
         port = self.proxy()
         started = r'grpc_server_started_total{grpc_method="Watch"\S*'
         with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client:
-            client.sendall(
-                http2.PREFACE
-                + set_window(0)
-                + b''.join(
-                    http2.grpc_call(
-                        2 * i + 1,
-                        '/etcdserverpb.Watch/Watch',
-                        field(1, field(1, b'k') + b'\x18\x01'),
-                    )
-                    for i in range(900)
-                )
-            )
-            wait_until(
-                lambda: re.search(started + ' 900', http_get(port, '/proxy/metrics')[1]),
-                self.running.log,
-            )
+            request = field(1, field(1, b'k') + b'\x18\x01')
+            calls = repeated_calls(900, '/etcdserverpb.Watch/Watch', request)
+            client.sendall(http2.PREFACE + set_window(0) + calls)
+            wait_until(lambda: re.search(started + ' 900', proxy_metrics(port)), self.running.log)
             self.assertEqual(watched_keys(self.follow(port, 'watch', 'k', '--rev=1'), 'k'), ['k'])
             self.assertLess(metric(member.port, started), 450)
 
@@ -260,19 +245,10 @@ class ProxyTest(TestCase):
         member = self.start()
         port = self.proxy()
         with socket.create_connection(('127.0.0.1', port), TIMEOUT_S) as client:
-            client.sendall(
-                http2.PREFACE
-                + set_window(0)
-                + b''.join(
-                    http2.grpc_call(2 * i + 1, '/v3electionpb.Election/Observe', field(1, b'e'))
-                    for i in range(100)
-                )
-            )
-            wait_until(
-                lambda: re.search(
-                    r'ResourceExhausted.*"Observe".* 36\n', http_get(port, '/proxy/metrics')[1]
-                )
-            )
+            calls = repeated_calls(100, '/v3electionpb.Election/Observe', field(1, b'e'))
+            client.sendall(http2.PREFACE + set_window(0) + calls)
+            refused = r'ResourceExhausted.*"Observe".* 36\n'
+            wait_until(lambda: re.search(refused, proxy_metrics(port)))
             wait_for_metric(member.port, r'grpc_server_started_total{grpc_method="Observe"\S*', 64)
 
     def test_the_cache_serves_only_serializable_ranges_and_writes_invalidate_it(self):
@@ -325,11 +301,10 @@ class ProxyTest(TestCase):
         self.ctl(port, 'put', 'k3', 'v')
         keys = ['k0', 'k1', 'k2', 'k3']
         self.assertEqual(
-            [watched_keys(w, 'k3') for w in watchers], [keys, keys[1:], keys[1:], keys[2:]]
+            [watched_keys(watcher, 'k3') for watcher in watchers],
+            [keys, keys[1:], keys[1:], keys[2:]],
         )
-        self.assertRegex(
-            http_get(port, '/proxy/metrics')[1], r'grpc_server_started_total.*"Watch".* 4\n'
-        )
+        self.assertRegex(proxy_metrics(port), r'grpc_server_started_total.*"Watch".* 4\n')
         for watcher in watchers:
             watcher.kill()
         for member in set(self.members) - {serving}:
@@ -368,10 +343,7 @@ class ProxyTest(TestCase):
                 client.sendall(
                     http2.grpc_call(2 * i + 1, '/etcdserverpb.KV/RangeStream', b'\x0a\x01k')
                 )
-            wait_until(
-                lambda: re.search(started + ' 40', http_get(port, '/proxy/metrics')[1]),
-                self.running.log,
-            )
+            wait_until(lambda: re.search(started + ' 40', proxy_metrics(port)), self.running.log)
             wait_for_metric(member.port, started, 16)
             self.assertEqual(self.ctl(port, 'get', 'k', '--stream'), ['k', 'v'])
             self.assertEqual(metric(member.port, started), 17)
@@ -408,7 +380,7 @@ class ProxyTest(TestCase):
         member = self.start()
         port = self.proxy()
         leases = [self.ctl(port, 'lease', 'grant', ttl)[1] for ttl in ('600', '700')]
-        for lease, ttl in zip(leases * 2, (600, 700) * 2):
+        for lease, ttl in zip(leases * 2, (600, 700) * 2, strict=True):
             self.follow(port, 'lease', 'keep-alive', lease).expect_log(
                 f'lease {lease} keepalived with TTL({ttl})'
             )
@@ -478,15 +450,14 @@ class ProxyTest(TestCase):
         self.ctl(port, 'snapshot', 'save', self.backend.work / 'saved')
         check_output('mainstayutl', 'snapshot', 'status', self.backend.work / 'saved')
         self.members[1].kill()
-        self.assertEqual([http_get(port, path)[0] for path in ('/health', '/other')], [503, 404])
+        self.assertEqual(http_get(port, '/health')[0], 503)
+        self.assertEqual(http_get(port, '/other')[0], 404)
 
     def test_tls_on_both_sides(self):
         self.start().put({'k': 'v'})
         work = self.backend.work
-        plain, named = (
-            self_signed_certificate(work, 'plain', '/O=proxy'),
-            self_signed_certificate(work, 'root'),
-        )
+        plain = self_signed_certificate(work, 'plain', '/O=proxy')
+        named = self_signed_certificate(work, 'root')
         inner = self.proxy(*(f'--{flag}-file={plain}' for flag in ('cert', 'key', 'trusted-ca')))
         self.follow(inner, f'--cacert={plain}', 'get', 'k')
         self.running.expect_log('rejected connection')
