@@ -30,17 +30,17 @@ class CloudTest(S3TestCase):
         # Members and tools inherit what a test sets.
         self.enterContext(unittest.mock.patch.dict(os.environ))
         self.link, self.account = self.keep(FaultyLink(self.s3)), self.keep(Account())
-        self.c = self.enterContext(BackupCluster(1))
-        self.m = self.c.members[0]
-        self.c.configure(self.link.url)
+        self.backup_cluster = self.enterContext(BackupCluster(1))
+        self.server = self.backup_cluster.members[0]
+        self.backup_cluster.configure(self.link.url)
         self.bare_url = self.link.url.split('?')[0]
 
     def keep(self, server):
         return self.enterContext(contextlib.closing(server))
 
     def file(self, name, text):
-        (self.c.work / name).write_text(text)
-        return str(self.c.work / name)
+        (self.backup_cluster.work / name).write_text(text)
+        return str(self.backup_cluster.work / name)
 
     def use_web_identity(self):
         os.environ.update(
@@ -52,28 +52,30 @@ class CloudTest(S3TestCase):
 
     def assert_no_failures(self):
         for step in 'backup', 'log', 'prune':
-            failures = metric(self.m, f'failures_total{{step="{step}"}}')
-            self.assertEqual(failures, 0, f'the step "{step}" has failed\n{self.m.log()}')
+            failures = metric(self.server, f'failures_total{{step="{step}"}}')
+            self.assertEqual(failures, 0, f'the step "{step}" has failed\n{self.server.log()}')
 
     def assert_backups_work(self):
         """Starts the member, and checks that a backup and a later write can be restored."""
-        self.m.start('--log-level=debug')
-        self.c.wait_for_backup(self.m)
-        self.assertEqual(self.c.save(self.m, {'a': '1'}), self.c.restored_state())
+        self.server.start('--log-level=debug')
+        self.backup_cluster.wait_for_backup(self.server)
+        self.assertEqual(
+            self.backup_cluster.save(self.server, {'a': '1'}), self.backup_cluster.restored_state()
+        )
         self.assert_no_failures()
-        self.assertNotIn('hush', self.m.log())
+        self.assertNotIn('hush', self.server.log())
 
     def test_a_web_identity_is_used_and_renewed_when_the_bucket_rejects_it(self):
         self.use_web_identity()
         self.assert_backups_work()
         self.assertIn(
             'the role arn:aws:iam::1:role/backup',
-            self.m.wait_for_entry('this member writes the backups')['location'],
+            self.server.wait_for_entry('this member writes the backups')['location'],
         )
         # The member has two clients, and the restore has one. None of them asks STS twice.
         self.assertEqual(self.account.issued, ['AssumeRoleWithWebIdentity'] * 3)
         self.account.expire_all()
-        self.c.save(self.m, {'b': '2'})
+        self.backup_cluster.save(self.server, {'b': '2'})
         self.assert_no_failures()
 
     def test_credentials_that_are_always_rejected_cause_an_error_without_the_token(self):
@@ -85,26 +87,27 @@ class CloudTest(S3TestCase):
 
         self.link.fault = reject_as_expired
         self.assertIn(
-            'HTTP 400 ExpiredToken (The token (hidden) has expired.)', self.c.restore_error()
+            'HTTP 400 ExpiredToken (The token (hidden) has expired.)',
+            self.backup_cluster.restore_error(),
         )
         self.assertEqual(len(self.account.issued), 2)
 
     def test_a_member_serves_while_the_credential_service_hangs_or_fails(self):
         self.use_web_identity()
         with socket.create_server(('127.0.0.1', 0)) as silent:
-            self.m.environment = {
+            self.server.environment = {
                 'AWS_ENDPOINT_URL_STS': f'http://127.0.0.1:{silent.getsockname()[1]}'
             }
-            self.m.start()
+            self.server.start()
             with silent.accept()[0]:
-                self.m.put({'a': '1'})
-                self.m.stop()
-        self.m.environment, self.account.down = {}, True
-        self.m.start()
-        self.m.expect_log('STS AssumeRoleWithWebIdentity for arn:aws:iam::1:role/backup')
-        self.m.put({'b': '2'})
+                self.server.put({'a': '1'})
+                self.server.stop()
+        self.server.environment, self.account.down = {}, True
+        self.server.start()
+        self.server.expect_log('STS AssumeRoleWithWebIdentity for arn:aws:iam::1:role/backup')
+        self.server.put({'b': '2'})
         self.account.down = False
-        self.c.wait_until_archived(self.m)
+        self.backup_cluster.wait_until_archived(self.server)
 
     def test_a_profile_assumes_a_role_with_the_containers_credentials(self):
         config = (
@@ -138,7 +141,7 @@ class CloudTest(S3TestCase):
 
     def test_a_china_region_is_reached_through_a_tunnel_and_sts_through_the_plain_proxy(self):
         host = f'{BUCKET}.s3.cn-north-1.amazonaws.com.cn'
-        cert = str(self_signed_certificate(self.c.work, 's3', dns_names=[host]))
+        cert = str(self_signed_certificate(self.backup_cluster.work, 's3', dns_names=[host]))
         link = self.keep(FaultyLink(self.s3, cert))
         proxy = self.keep(Proxy({host: link.server_port, 'sts.test': self.account.server_port}))
         self.use_web_identity()
@@ -150,7 +153,7 @@ class CloudTest(S3TestCase):
             AWS_ENDPOINT_URL_STS='http://sts.test',
         )
         link.fault, self.account.region = self.account.guard, 'cn-north-1'
-        self.c.configure(self.bare_url)
+        self.backup_cluster.configure(self.bare_url)
         self.assert_backups_work()
         self.assertEqual(proxy.seen, {('CONNECT', host), ('POST', 'sts.test')})
 
@@ -159,10 +162,12 @@ class CloudTest(S3TestCase):
         os.environ.update(
             KEYS, AWS_ENDPOINT_URL=f'http://0.0.0.0:{self.link.server_port}', HTTP_PROXY=proxy.url
         )
-        self.c.configure(self.bare_url)
+        self.backup_cluster.configure(self.bare_url)
         with unittest.mock.patch.dict(os.environ, AWS_CA_BUNDLE='/absent'):
-            self.assertRegex(self.c.restore_error(), 'AWS_CA_BUNDLE.*/absent')
-        self.assertIn("HTTP 407; put the proxy's user and password", self.c.restore_error())
+            self.assertRegex(self.backup_cluster.restore_error(), 'AWS_CA_BUNDLE.*/absent')
+        self.assertIn(
+            "HTTP 407; put the proxy's user and password", self.backup_cluster.restore_error()
+        )
         os.environ['NO_PROXY'] = '0.0.0.0'
         self.assert_backups_work()
 
@@ -174,9 +179,11 @@ class CloudTest(S3TestCase):
                 return refuse(request, 403, 'SecondLevelDomainForbidden')
 
         self.link.fault = refuse_path_style
-        self.c.configure(self.link.url.replace('127.0.0.1', 'localhost'))
-        self.assertIn('add addressing=virtual to the backup URL', self.c.restore_error())
-        self.c.configure(f'{self.c.url}&addressing=virtual')
+        self.backup_cluster.configure(self.link.url.replace('127.0.0.1', 'localhost'))
+        self.assertIn(
+            'add addressing=virtual to the backup URL', self.backup_cluster.restore_error()
+        )
+        self.backup_cluster.configure(f'{self.backup_cluster.url}&addressing=virtual')
         self.assert_backups_work()
 
     def test_a_policy_that_demands_encryption_headers(self):
@@ -194,14 +201,14 @@ class CloudTest(S3TestCase):
                 return refuse(request, 400, 'InvalidArgument')
 
         self.link.fault = policy
-        fill_before_backups(self.m, 6)
-        self.m.start()
+        fill_before_backups(self.server, 6)
+        self.server.start()
         self.assertRegex(
-            self.m.expect_log('add sse= to the backup URL'),
+            self.server.expect_log('add sse= to the backup URL'),
             'PutObject s3://bucket/.*HTTP 403 AccessDenied.*s3:PutObject',
         )
-        self.m.stop()
-        self.c.configure(f'{self.link.url}&sse=AES256')
+        self.server.stop()
+        self.backup_cluster.configure(f'{self.link.url}&sse=AES256')
         self.assert_backups_work()
         self.assertEqual(encrypted, {'PUT', 'POST'})
 
@@ -218,7 +225,7 @@ class CloudTest(S3TestCase):
             return self.account.guard(request)
 
         self.link.fault = policy
-        self.c.configure(f'{self.link.url}&sse=aws:kms&sse-kms-key-id={key}')
+        self.backup_cluster.configure(f'{self.link.url}&sse=aws:kms&sse-kms-key-id={key}')
         self.assert_backups_work()
 
     def test_list_get_put_and_delete_are_enough(self):
@@ -229,10 +236,10 @@ class CloudTest(S3TestCase):
                 return error(403, 'AccessDenied')
 
         self.link.fault = deny_listing_uploads
-        self.m.start('--backup-every=200ms', '--backup-keep=1s')
-        wait_until(lambda: metric(self.m, 'successes_total') > 3, self.m.log)
+        self.server.start('--backup-every=200ms', '--backup-keep=1s')
+        wait_until(lambda: metric(self.server, 'successes_total') > 3, self.server.log)
         self.assert_no_failures()
-        (note,) = self.m.log_entries(
+        (note,) = self.server.log_entries(
             "the bucket's policy does not allow removing unfinished uploads"
         )
         self.assertRegex(
@@ -244,10 +251,10 @@ class CloudTest(S3TestCase):
         os.environ.update(KEYS)
         self.link.fault, self.account.region = self.account.guard, 'eu-west-1'
         self.assertRegex(
-            self.c.restore_error(),
+            self.backup_cluster.restore_error(),
             "ListObjectsV2 s3://bucket/.*expecting 'eu-west-1'.*add region=eu-west-1 to the",
         )
-        self.c.configure(f'{self.link.url}&region=eu-west-1')
+        self.backup_cluster.configure(f'{self.link.url}&region=eu-west-1')
         self.assert_backups_work()
 
 

@@ -80,8 +80,10 @@ class CommandsTest(TestCase):
             code, status = report(member, 'status')
             if code != 0 or status['verdict'] != 'ok':
                 return None
-            found = next(one for one in self.c.members if one.name == status['lease_holder'])
-            if len(self.c.members) > 1 and found.is_leader():
+            found = next(
+                one for one in self.backup_cluster.members if one.name == status['lease_holder']
+            )
+            if len(self.backup_cluster.members) > 1 and found.is_leader():
                 return None
             return found
 
@@ -90,11 +92,14 @@ class CommandsTest(TestCase):
 
 class DirectoryTest(CommandsTest):
     def start(self, size, *flags):
-        self.c = self.enterContext(BackupCluster(size))
-        self.c.configure(
-            self.c.url, '--bcrypt-cost=4', *flags, access=('--backup-key-file', self.c.key_file)
+        self.backup_cluster = self.enterContext(BackupCluster(size))
+        self.backup_cluster.configure(
+            self.backup_cluster.url,
+            '--bcrypt-cost=4',
+            *flags,
+            access=('--backup-key-file', self.backup_cluster.key_file),
         )
-        return self.c.start()
+        return self.backup_cluster.start()
 
     def test_any_endpoint_makes_a_backup_with_all_writes(self):
         members = self.start(3)
@@ -105,13 +110,14 @@ class DirectoryTest(CommandsTest):
             self.assertEqual(code, 0, made)
             self.assertEqual(made['revision'], expected[0])
             self.assertEqual(made['hash'], expected[2])
-        self.assertEqual(self.c.restored_state('--backup', made['name']), expected)
+        self.assertEqual(self.backup_cluster.restored_state('--backup', made['name']), expected)
         holder = self.wait_until_healthy(member)
 
         text = backup(member, 'status').stdout
         self.assertRegex(
             text,
-            rf'Backups: +ok\nTarget: +{self.c.url} \(encrypted\)\nLease holder: {holder.name}\n',
+            rf'Backups: +ok\nTarget: +{self.backup_cluster.url} \(encrypted\)\n'
+            rf'Lease holder: {holder.name}\n',
         )
         self.assertRegex(
             text,
@@ -128,7 +134,7 @@ class DirectoryTest(CommandsTest):
         self.assertEqual(check['verdict'], 'ok')
         self.assertEqual([one['member'] for one in check['results']], ['m1', 'm2', 'm3'])
         self.assertEqual([one['check'] for one in check['results'][0]['report']['findings']], TESTS)
-        self.assertEqual(len(list(self.c.target.iterdir())), 1)
+        self.assertEqual(len(list(self.backup_cluster.target.iterdir())), 1)
 
         member.enable_auth()
         self.assertRegex(
@@ -139,9 +145,15 @@ class DirectoryTest(CommandsTest):
     def test_retention_keeps_a_requested_backup_while_scheduled_ones_expire(self):
         (member,) = self.start(1, '--backup-every=200ms', '--backup-keep=1s', '--backup-keep-log=0')
         name = report(member, 'now')[1]['name']
-        later = wait_until(lambda: [one for one in self.c.backups() if one > name], interval=0.1)[0]
-        wait_until(lambda: later not in self.c.backups(), self.c.logs, interval=0.1)
-        self.assertIn(name, self.c.backups())
+        later = wait_until(
+            lambda: [one for one in self.backup_cluster.backups() if one > name], interval=0.1
+        )[0]
+        wait_until(
+            lambda: later not in self.backup_cluster.backups(),
+            self.backup_cluster.logs,
+            interval=0.1,
+        )
+        self.assertIn(name, self.backup_cluster.backups())
         self.assertIn('Archived WAL: off', backup(member, 'status').stdout)
 
     def test_status_shows_a_gap_and_fails_until_a_backup_follows_it(self):
@@ -149,8 +161,8 @@ class DirectoryTest(CommandsTest):
         self.wait_until_healthy(member)
         revisions = []
         for key in 'abc':
-            revisions.append(self.c.save(member, {key: '1'})[0])
-        next(self.c.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
+            revisions.append(self.backup_cluster.save(member, {key: '1'})[0])
+        next(self.backup_cluster.target.glob(f'*/log/*Z-{revisions[1]}-*.log')).unlink()
 
         def failed_status():
             code, status = report(member, 'status')
@@ -172,46 +184,50 @@ class DirectoryTest(CommandsTest):
             backup(member, 'status').stdout,
         ).groups()
         for number, time in enumerate(times):
-            self.c.utl(
+            self.backup_cluster.utl(
                 'restore',
                 '--from',
-                self.c.url,
+                self.backup_cluster.url,
                 '--data-dir',
-                self.c.work / f'restored{number}',
+                self.backup_cluster.work / f'restored{number}',
                 '--at',
                 time,
             )
-        next(self.c.target.glob(f'*/snapshots/{made["name"]}.db.enc')).write_bytes(b'cut')
+        next(self.backup_cluster.target.glob(f'*/snapshots/{made["name"]}.db.enc')).write_bytes(
+            b'cut'
+        )
         self.assertRegex(backup(member, 'list').stdout, f'{made["name"]} .* unreadable\n')
 
     def test_list_and_check_work_without_a_cluster_and_test_the_key(self):
         (member,) = self.start(1)
         name = report(member, 'now')[1]['name']
         variables = {
-            'MAINSTAY_BACKUP_TO': self.c.url,
-            'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file),
+            'MAINSTAY_BACKUP_TO': self.backup_cluster.url,
+            'MAINSTAY_BACKUP_KEY_FILE': str(self.backup_cluster.key_file),
         }
         self.assertIn('Read by: member m1', backup(member, 'list', **variables).stdout)
         self.assertIn(
-            'Read by: this machine', backup(member, 'list', '--backup-to', self.c.url).stdout
+            'Read by: this machine',
+            backup(member, 'list', '--backup-to', self.backup_cluster.url).stdout,
         )
         self.assertEqual(
-            backup(member, 'check', '--backup-key-file', self.c.key_file).returncode, 128
+            backup(member, 'check', '--backup-key-file', self.backup_cluster.key_file).returncode,
+            128,
         )
         member.stop()
 
         self.assertRegex(
             backup(None, 'list', **variables).stdout, rf'Read by: this machine(.|\n)*\n{name} '
         )
-        (self.c.work / 'settings').write_text(
+        (self.backup_cluster.work / 'settings').write_text(
             ''.join(f'{name}={value}\n' for name, value in variables.items())
         )
         self.assertRegex(
-            backup(member, 'list', '--env-file', self.c.work / 'settings').stdout,
+            backup(member, 'list', '--env-file', self.backup_cluster.work / 'settings').stdout,
             rf'\n{name} .* requested',
         )
-        old = self.c.target / f'check-1000-{1:016x}'
-        recent = self.c.target / f'check-4000000000-{1:016x}'
+        old = self.backup_cluster.target / f'check-1000-{1:016x}'
+        recent = self.backup_cluster.target / f'check-4000000000-{1:016x}'
         for directory in old, recent:
             directory.mkdir()
             (directory / 'small').touch()
@@ -219,14 +235,14 @@ class DirectoryTest(CommandsTest):
             backup(None, 'check', **variables).stdout,
             r'Tested by: this machine(.|\n)*All tests have passed',
         )
-        self.assertEqual(list(self.c.target.glob('check-*')), [recent])
+        self.assertEqual(list(self.backup_cluster.target.glob('check-*')), [recent])
 
-        self.c.key_file.write_text('77' * 32 + '\n')
+        self.backup_cluster.key_file.write_text('77' * 32 + '\n')
         code, check = report(None, 'check', **variables)
         self.assertEqual(code, 1, check)
         self.assertEqual(remarks(check['results'][0]), {'key': 'failure'})
         self.assertIn('needs a key that is not in the key file', str(check))
-        code, check = report(None, 'check', '--backup-to', f'{self.c.url}/unmounted')
+        code, check = report(None, 'check', '--backup-to', f'{self.backup_cluster.url}/unmounted')
         self.assertEqual(code, 1, check)
         self.assertEqual(
             remarks(check['results'][0]), {'list': 'failure', 'other tests': 'unknown'}
@@ -235,10 +251,10 @@ class DirectoryTest(CommandsTest):
     def test_status_fails_while_a_restore_cannot_read_the_lease(self):
         (member,) = self.start(1)
         self.wait_until_healthy(member)
-        records = next(self.c.target.iterdir()) / 'lease/000000005'
+        records = next(self.backup_cluster.target.iterdir()) / 'lease/000000005'
         records.mkdir(parents=True)
         (records / '000.json').write_text('{"content":{"supersedes":"00"}}')
-        self.assertIn('000.json is damaged', self.c.restore_error())
+        self.assertIn('000.json is damaged', self.backup_cluster.restore_error())
         code, status = report(member, 'status')
         self.assertEqual(code, 1, status)
         self.assertEqual(len(status['spans']), 1)
@@ -248,15 +264,17 @@ class DirectoryTest(CommandsTest):
 
     def test_a_local_check_only_warns_of_another_cluster_with_another_key(self):
         (member,) = self.start(1)
-        self.c.wait_for_backup(member)
+        self.backup_cluster.wait_for_backup(member)
         other = self.enterContext(BackupCluster(1))
         other.key_file.write_text('11' * 32 + '\n')
-        other.configure(self.c.url, access=('--backup-key-file', other.key_file))
+        other.configure(self.backup_cluster.url, access=('--backup-key-file', other.key_file))
         other.wait_for_backup(other.start()[0])
         (lineage,) = (
             one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current')
         )
-        code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
+        code, check = report(
+            None, 'check', '--backup-to', self.backup_cluster.url, *self.backup_cluster.access
+        )
         self.assertEqual(code, 0, check)
         self.assertEqual(remarks(check['results'][0]), {'key': 'warning'})
         self.assertIn(f'backups of lineage {lineage} cannot be read', str(check))
@@ -293,12 +311,14 @@ def deny(denied):
 class BucketTest(CommandsTest, S3TestCase):
     def prepare(self, size, link=FaultyLink):
         self.link = self.enterContext(contextlib.closing(link(self.s3)))
-        self.c = self.enterContext(BackupCluster(size))
-        credentials = self.c.work / 'credentials'
+        self.backup_cluster = self.enterContext(BackupCluster(size))
+        credentials = self.backup_cluster.work / 'credentials'
         credentials.write_text(
             f'[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n'
         )
-        self.c.configure(self.link.url, access=('--backup-credentials-file', credentials))
+        self.backup_cluster.configure(
+            self.link.url, access=('--backup-credentials-file', credentials)
+        )
 
     def check_locally(self, fault):
         """Runs a local check under `fault`. Returns its exit code, its result, and the requests
@@ -312,7 +332,9 @@ class BucketTest(CommandsTest, S3TestCase):
             forwarded.append((request.command, request.path))
 
         self.link.fault = record_unless_refused
-        code, check = report(None, 'check', '--backup-to', self.c.url, *self.c.access)
+        code, check = report(
+            None, 'check', '--backup-to', self.backup_cluster.url, *self.backup_cluster.access
+        )
         return code, check['results'][0], forwarded
 
     def hold(self, matches):
@@ -365,7 +387,7 @@ class BucketTest(CommandsTest, S3TestCase):
 
     def test_the_commands_work_on_a_bucket_that_cannot_overwrite_or_delete(self):
         self.prepare(1, WriteOnceLink)
-        (member,) = self.c.start()
+        (member,) = self.backup_cluster.start()
         name = report(member, 'now')[1]['name']
         code, check = report(member, 'check')
         self.assertEqual(code, 0, check)
@@ -385,9 +407,9 @@ class BucketTest(CommandsTest, S3TestCase):
 
     def test_concurrent_requests_share_a_backup_and_survive_the_death_of_the_lease_holder(self):
         self.prepare(3)
-        leader = self.c.start()[0]
+        leader = self.backup_cluster.start()[0]
         holder = self.wait_until_healthy(leader)
-        survivors = [member for member in self.c.members if member is not holder]
+        survivors = [member for member in self.backup_cluster.members if member is not holder]
         held, release = self.hold(
             lambda request: request.command == 'PUT' and '.db.' in request.path
         )
@@ -420,7 +442,7 @@ class BucketTest(CommandsTest, S3TestCase):
         self,
     ):
         self.prepare(1)
-        (member,) = self.c.start()
+        (member,) = self.backup_cluster.start()
         self.wait_until_healthy(member)
         written = threading.Event()
 
@@ -448,7 +470,7 @@ class BucketTest(CommandsTest, S3TestCase):
             return len(manifests) > 1 and request.path.endswith('/duty.json') and refuse(request)
 
         self.link.fault = hide_lease_after_second_manifest
-        (member,) = self.c.members
+        (member,) = self.backup_cluster.members
         member.start('--backup-every=1s', '--backup-keep=1s')
         self.assertTrue(member.wait_for_log('may not last, because the backup lease is unreadable'))
         self.assertEqual(deleted, [])
@@ -467,7 +489,7 @@ class BucketTest(CommandsTest, S3TestCase):
                 release.wait(TIMEOUT_S)
 
         self.link.fault = fault
-        (member,) = self.c.members
+        (member,) = self.backup_cluster.members
         member.start('--backup-every=100ms', '--backup-keep=1s')
         wait_until(uploading.is_set, member.log)
         self.assertRegex(
@@ -477,7 +499,7 @@ class BucketTest(CommandsTest, S3TestCase):
     def test_a_denied_permission_is_the_cause_that_all_commands_show(self):
         self.prepare(3)
         self.link.fault = deny('put')
-        member = self.c.start()[0]
+        member = self.backup_cluster.start()[0]
         failed = backup(member, 'now')
         self.assertEqual(failed.returncode, 1)
         self.assertEqual(failed.stdout, '')
@@ -515,7 +537,7 @@ class BucketTest(CommandsTest, S3TestCase):
 
     def test_a_hanging_bucket_delays_only_the_commands_that_read_it(self):
         self.prepare(1)
-        (member,) = self.c.start()
+        (member,) = self.backup_cluster.start()
         self.wait_until_healthy(member)
         held, _ = self.hold(lambda request: operation(request) == 'list')
         code, status = report(member, 'status', '--timeout=100ms')

@@ -87,7 +87,7 @@ class Load:
 
 class Drill:
     def __init__(self, cluster, s3, link, seed):
-        self.c, self.s3, self.link, self.rng = cluster, s3, link, random.Random(seed)
+        self.cluster, self.s3, self.link, self.rng = cluster, s3, link, random.Random(seed)
         self.load = Load(cluster, random.Random(seed + 1))
         self.counts = collections.Counter()
 
@@ -112,19 +112,19 @@ class Drill:
                 raise ConnectionError
 
         self.link.fault = hold
-        wait_until(reached.is_set, self.c.logs)
+        wait_until(reached.is_set, self.cluster.logs)
         yield
         released.set()
 
     def kill_member(self):
-        self.rng.choice(self.c.members).kill()
+        self.rng.choice(self.cluster.members).kill()
 
     def kill_cluster(self):
-        self.c.kill()
+        self.cluster.kill()
 
     def kill_backup(self):
         with self.inside_request('(PUT|DELETE) .*/snapshots/'):
-            for member in self.c.members:
+            for member in self.cluster.members:
                 if metric(member, 'on_duty'):
                     member.kill()
 
@@ -135,49 +135,55 @@ class Drill:
 
     def kill_restore(self):
         with subprocess.Popen(
-            self.c.command('drill', '--from', self.c.url, '--every=1ms'), stdout=subprocess.DEVNULL
+            self.cluster.command('drill', '--from', self.cluster.url, '--every=1ms'),
+            stdout=subprocess.DEVNULL,
         ) as drill:
-            wait_until(lambda: list(self.c.scratch.iterdir()), str)
+            wait_until(lambda: list(self.cluster.scratch.iterdir()), str)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 status = drill.wait(self.rng.random() / 2)
                 raise AssertionError(f'the drill ended with {status}')
             drill.kill()
-        wait_until(lambda: not list(self.c.scratch.iterdir()), str)
+        wait_until(lambda: not list(self.cluster.scratch.iterdir()), str)
 
     def wait_for_writes(self, loading):
         wanted = len(self.load.written) + 2
         wait_until(
             lambda: len(self.load.written) >= wanted or (loading.done() and loading.result()),
-            self.c.logs,
+            self.cluster.logs,
         )
 
     def round(self, fault):
-        c, load, stop = self.c, self.load, threading.Event()
+        cluster, load, stop = self.cluster, self.load, threading.Event()
         load.written = []
         with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as at_end:
             at_end.callback(stop.set)
             loading = pool.submit(load.run, stop)
             self.wait_for_writes(loading)
             fault()
-            newest = c.utl('snapshot', 'unpack', c.url, c.work / 'newest.db', '--at', 'latest')
-            (c.work / 'newest.db').unlink()
-            dead = [member for member in c.members if member not in c.running()]
+            newest = cluster.utl(
+                'snapshot', 'unpack', cluster.url, cluster.work / 'newest.db', '--at', 'latest'
+            )
+            (cluster.work / 'newest.db').unlink()
+            dead = [member for member in cluster.members if member not in cluster.running()]
             if len(dead) == 1 and self.rng.random() < 0.5:
-                wait_until(lambda: any(metric(member, 'on_duty') for member in c.running()), c.logs)
+                wait_until(
+                    lambda: any(metric(member, 'on_duty') for member in cluster.running()),
+                    cluster.logs,
+                )
             for member in dead:
                 assert member.process.returncode == -9, member.log()
                 assert 'but the store has' not in member.log(), member.log()
                 member.launch()
-            assert all(member.wait_ready() for member in dead), c.logs()
+            assert all(member.wait_ready() for member in dead), cluster.logs()
             self.wait_for_writes(loading)
         loading.result()
         revision, digest = map(int, re.search(r'revision (\d+) .* hash (\d+)', newest).groups())
         assert digest in [value for (at, _), value in load.hashes.items() if at == revision], newest
-        c.wait_until_archived(c.members[0])
+        cluster.wait_until_archived(cluster.members[0])
         asked = self.rng.choice(load.written)
-        revision, compacted, digest = c.restored_state('--at', asked)
-        expected = load.hashes[asked, compacted]
+        revision, compacted, digest = cluster.restored_state('--at', asked)
         assert revision == asked, f'a restore of revision {asked} gave revision {revision}'
+        expected = load.hashes[asked, compacted]
         assert digest == expected, (
             f'revision {asked}, compacted at {compacted}, has the hash {digest}, not {expected}'
         )
@@ -197,18 +203,20 @@ def main():
         metavar='SECONDS',
         help='make each object immutable for this long',
     )
-    o = parser.parse_args()
+    options = parser.parse_args()
     ignore_cloud_settings()
     os.environ.update(KEYS)
     closing = contextlib.closing
-    set_bin_dir(o.bin_dir)
+    set_bin_dir(options.bin_dir)
     with (
-        BackupCluster(3) as c,
-        closing(S3Server(c)) as s3,
-        closing(WriteOnceLink(s3, o.write_once) if o.write_once else FaultyLink(s3)) as link,
+        BackupCluster(3) as cluster,
+        closing(S3Server(cluster)) as s3,
+        closing(
+            WriteOnceLink(s3, options.write_once) if options.write_once else FaultyLink(s3)
+        ) as link,
     ):
         s3.start()
-        c.configure(
+        cluster.configure(
             link.url,
             '--backup-every=1s',
             '--backup-log-every=200ms',
@@ -216,10 +224,10 @@ def main():
             '--backup-keep-log=2m',
             '--heartbeat-interval=50',
             '--election-timeout=500',
-            access=('--backup-key-file', c.key_file),
+            access=('--backup-key-file', cluster.key_file),
         )
-        drill = Drill(c, s3, link, o.seed)
-        revision, compacted, digest = c.wait_until_archived(c.start()[0])
+        drill = Drill(cluster, s3, link, options.seed)
+        revision, compacted, digest = cluster.wait_until_archived(cluster.start()[0])
         drill.load.hashes[revision, compacted] = digest
         faults = [
             drill.kill_member,
@@ -228,7 +236,7 @@ def main():
             drill.kill_cluster,
             drill.kill_restore,
         ]
-        for number in range(o.rounds):
+        for number in range(options.rounds):
             if number < len(faults):
                 fault = faults[number]
             else:
@@ -236,10 +244,10 @@ def main():
             print(f'round {number + 1}: {fault.__name__}', flush=True)
             drill.round(fault)
         print(
-            f'passed {o.rounds} rounds with seed {o.seed}, '
+            f'passed {options.rounds} rounds with seed {options.seed}, '
             f'up to revision {drill.load.revision}: {dict(drill.counts)}'
         )
-        print(c.utl('snapshot', 'ls', '--backups', c.url))
+        print(cluster.utl('snapshot', 'ls', '--backups', cluster.url))
 
 
 if __name__ == '__main__':

@@ -46,36 +46,37 @@ class ImmutableTest(S3TestCase):
     def setUp(self):
         self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
 
-    def backup_cluster(self, size, *flags, **lock):
+    def write_once_cluster(self, size, *flags, **lock):
         self.link = self.enterContext(contextlib.closing(WriteOnceLink(self.s3, **lock)))
-        c = self.enterContext(BackupCluster(size))
-        c.configure(self.link.url, *flags, access=('--backup-key-file', c.key_file))
-        return c
+        cluster = self.enterContext(BackupCluster(size))
+        cluster.configure(self.link.url, *flags, access=('--backup-key-file', cluster.key_file))
+        return cluster
 
     def wait_until_deleted(self, names, member):
         wait_until(lambda: not names & set(self.link.names('/')), member.log)
 
     def test_the_lease_is_handed_over_without_a_gap_and_every_revision_is_restored(self):
-        c = self.backup_cluster(3)
-        first = c.start()[0]
-        c.wait_until_archived(first)
-        before = c.save(first, {'a': '1'})
+        cluster = self.write_once_cluster(3)
+        first = cluster.start()[0]
+        cluster.wait_until_archived(first)
+        before = cluster.save(first, {'a': '1'})
         holder = wait_until(
-            lambda: next((m for m in c.members if metric(m, 'on_duty')), None), c.logs
+            lambda: next((member for member in cluster.members if metric(member, 'on_duty')), None),
+            cluster.logs,
         )
         holder.kill()
-        survivor = c.running()[0]
-        after = c.save(survivor, {'b': '2', 'c': '3'})
-        self.assertEqual(c.restored_state(), after)
-        self.assertEqual(c.restored_state('--at', before[0]), before)
-        c.utl('drill', '--from', c.url)
-        self.assertEqual({name[:8] for name in c.backups()}, {'00000001'})
-        self.assertEqual([failures(m) for m in c.running()], [{}, {}])
+        survivor = cluster.running()[0]
+        after = cluster.save(survivor, {'b': '2', 'c': '3'})
+        self.assertEqual(cluster.restored_state(), after)
+        self.assertEqual(cluster.restored_state('--at', before[0]), before)
+        cluster.utl('drill', '--from', cluster.url)
+        self.assertEqual({name[:8] for name in cluster.backups()}, {'00000001'})
+        self.assertEqual([failures(member) for member in cluster.running()], [{}, {}])
 
     def test_a_bucket_in_use_is_locked_and_retention_catches_up_without_a_failure(self):
         for refusal in (CLOUDFLARE, NO_REASON):
             with self.subTest(refusal):
-                c = self.backup_cluster(
+                cluster = self.write_once_cluster(
                     1,
                     '--backup-every=300ms',
                     '--backup-keep=1s',
@@ -83,74 +84,76 @@ class ImmutableTest(S3TestCase):
                     period=0,
                     refusal=refusal,
                 )
-                (m,) = c.start()
-                c.wait_for_backup(m)
+                (member,) = cluster.start()
+                cluster.wait_for_backup(member)
                 self.assertEqual(self.link.names('/lease/'), [])
                 self.link.period = float('inf')
-                m.put({'a': '1'})
-                wait_for_undeleted_objects(m, lambda count: count > 1)
-                self.assertEqual(c.wait_for_backup(m), c.restored_state())
+                member.put({'a': '1'})
+                wait_for_undeleted_objects(member, lambda count: count > 1)
+                self.assertEqual(cluster.wait_for_backup(member), cluster.restored_state())
                 locked = set(self.link.names('/lease/') + self.link.names('/snapshots/'))
                 self.link.period = 1
-                self.wait_until_deleted(locked, m)
+                self.wait_until_deleted(locked, member)
                 self.link.period = 0
-                wait_for_undeleted_objects(m, lambda count: count == 0)
-                self.assertEqual(m.log().count('expired backups are still immutable'), 1)
-                self.assertEqual(m.log().count('the backup target is immutable'), 1)
-                self.assertIn(refusal[1], m.log())
+                wait_for_undeleted_objects(member, lambda count: count == 0)
+                self.assertEqual(member.log().count('expired backups are still immutable'), 1)
+                self.assertEqual(member.log().count('the backup target is immutable'), 1)
+                self.assertIn(refusal[1], member.log())
                 # Without a reason, a refused deletion is a failure until the first lease record
                 # exists.
                 self.assertLessEqual(
-                    failures(m).keys(), {'prune'} if refusal == NO_REASON else set()
+                    failures(member).keys(), {'prune'} if refusal == NO_REASON else set()
                 )
-                m.stop()
+                member.stop()
 
     def test_the_drill_notices_writes_that_are_missing_from_the_end_of_the_archive(self):
-        c = self.backup_cluster(1)
-        (m,) = c.start()
-        c.wait_until_archived(m)
+        cluster = self.write_once_cluster(1)
+        (member,) = cluster.start()
+        cluster.wait_until_archived(member)
 
         def refuse_log_segments(request):
             if request.command == 'PUT' and '/log/' in request.path and request.read_body():
                 return error(*NO_REASON)
 
         self.link.fault = refuse_log_segments
-        m.put({'k': 'v'})
-        wait_until(lambda: failures(m).get('log', 0) > 2, m.log)
-        m.kill()
-        self.assertRegex(c.attempt('drill', '--from', c.url).stdout, 'later log.*FAILED')
+        member.put({'k': 'v'})
+        wait_until(lambda: failures(member).get('log', 0) > 2, member.log)
+        member.kill()
+        self.assertRegex(
+            cluster.attempt('drill', '--from', cluster.url).stdout, 'later log.*FAILED'
+        )
 
     def test_a_cluster_that_kept_running_after_a_restore_is_not_taken_for_replaced(self):
-        c = self.backup_cluster(1)
-        (m,) = c.start()
-        c.wait_until_archived(m)
-        with c.restored() as copy:
-            copy.restart(*c.flags)
+        cluster = self.write_once_cluster(1)
+        (member,) = cluster.start()
+        cluster.wait_until_archived(member)
+        with cluster.restored() as copy:
+            copy.restart(*cluster.flags)
             wait_until(lambda: metric(copy, 'revision'), copy.log)
         # The original cluster is idle, so only its lease records show that it is still running.
         records = len(self.link.names('/lease/'))
-        wait_until(lambda: len(self.link.names('/lease/')) > records + 2, m.log)
-        self.assertIn('may have been in use after', c.restore_error())
+        wait_until(lambda: len(self.link.names('/lease/')) > records + 2, member.log)
+        self.assertIn('may have been in use after', cluster.restore_error())
 
     def test_writes_succeed_although_each_first_response_is_lost(self):
         for mebibytes in (0, 6):
             with self.subTest(mebibytes=mebibytes):
-                c = self.backup_cluster(1, refusal=ALIBABA)
-                m = c.members[0]
-                fill_before_backups(m, mebibytes)
+                cluster = self.write_once_cluster(1, refusal=ALIBABA)
+                member = cluster.members[0]
+                fill_before_backups(member, mebibytes)
                 self.link.fault = lose_each_first_response()
-                m.start()
-                c.wait_for_backup(m)
-                self.assertEqual(c.save(m, {'k': 'v'}), c.restored_state())
-                self.assertEqual(failures(m), {})
-                if mebibytes > 0:  # Only a multipart upload uses POST.
+                member.start()
+                cluster.wait_for_backup(member)
+                self.assertEqual(cluster.save(member, {'k': 'v'}), cluster.restored_state())
+                self.assertEqual(failures(member), {})
+                if mebibytes > 0:  # A multipart upload ends with a POST.
                     self.assertGreater(self.link.refused['POST'], 0)
                 else:
                     self.assertEqual(self.link.refused['POST'], 0)
-                m.stop()
+                member.stop()
 
     def test_objects_that_fail_verification_stay_without_confusing_a_restore(self):
-        c = self.backup_cluster(1)
+        cluster = self.write_once_cluster(1)
         damaged = set()
 
         def damage_first_of_each_kind(request):
@@ -163,14 +166,14 @@ class ImmutableTest(S3TestCase):
                 return 200, b''
 
         self.link.fault = damage_first_of_each_kind
-        (m,) = c.start()
-        c.wait_for_backup(m)
-        m.put({'a': '1'})
-        middle = state(m)
-        self.assertEqual(c.save(m, {'b': '2'}), c.restored_state())
-        self.assertEqual(c.restored_state('--at', middle[0]), middle)
-        self.assertEqual(failures(m), {'backup': 1, 'log': 1})
-        self.assertEqual(len(c.backups()), 1)
+        (member,) = cluster.start()
+        cluster.wait_for_backup(member)
+        member.put({'a': '1'})
+        middle = state(member)
+        self.assertEqual(cluster.save(member, {'b': '2'}), cluster.restored_state())
+        self.assertEqual(cluster.restored_state('--at', middle[0]), middle)
+        self.assertEqual(failures(member), {'backup': 1, 'log': 1})
+        self.assertEqual(len(cluster.backups()), 1)
         self.assertEqual(len(self.link.names('.db.enc')), 2)
 
 

@@ -44,7 +44,7 @@ QEMU = '/qemu -cpu max,pauth-impdef=on'
 
 class OtherHostTest(TestCase):
     def setUp(self):
-        self.c = self.enterContext(BackupCluster(3))
+        self.backup_cluster = self.enterContext(BackupCluster(3))
         self.host = self.enterContext(Cluster(0))
         self.root = self.host.work / 'root'
         shutil.copytree(GLIBC, self.root / 'lib64', symlinks=True)
@@ -75,7 +75,7 @@ class OtherHostTest(TestCase):
             shutil.copy(shutil.which('qemu-aarch64-static'), self.inside('qemu'))
         mounts = ''.join(
             f'mount --mkdir --rbind {path} {self.root}{path}; '
-            for path in ('/proc', '/dev', self.c.work)
+            for path in ('/proc', '/dev', self.backup_cluster.work)
         )
         for name in 'mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy':
             shutil.copy(binary(name), self.inside(f'opt/{name}/{name}'))
@@ -86,13 +86,13 @@ class OtherHostTest(TestCase):
             (self.host.work / name).chmod(0o755)
         self.addCleanup(set_bin_dir, binary(''))
         set_bin_dir(self.host.work)
-        for member in self.c.members:
+        for member in self.backup_cluster.members:
             member.binary = binary('mainstay')
             self.addCleanup(member.kill)
 
     def issue(self, kind, name, *hosts):
         """Creates certificates with mainstayutl, and returns their directory."""
-        directory = self.c.work / 'certs' / name
+        directory = self.backup_cluster.work / 'certs' / name
         check_output(
             'mainstayutl',
             'cert',
@@ -100,7 +100,7 @@ class OtherHostTest(TestCase):
             name,
             *hosts,
             '--ca-dir',
-            self.c.work / 'ca',
+            self.backup_cluster.work / 'ca',
             '--out',
             directory,
         )
@@ -110,7 +110,7 @@ class OtherHostTest(TestCase):
         """Makes the members know each other only by name. Returns the directory of a client's
         certificate.
         """
-        for member, host in zip(self.c.members, HOSTS, strict=False):
+        for member, host in zip(self.backup_cluster.members, HOSTS, strict=False):
             listen = member.peer_url.replace('http:', 'https:')
             member.flags += [
                 '--certs-dir',
@@ -120,7 +120,7 @@ class OtherHostTest(TestCase):
             ]
             member.peer_url = listen.replace('127.0.0.1', host)
         client = self.issue('client', 'root')
-        for member in self.c.members:
+        for member in self.backup_cluster.members:
             member.tls = tls_context(
                 client / 'ca.crt', client / 'client.crt', client / 'client.key'
             )
@@ -134,17 +134,17 @@ class OtherHostTest(TestCase):
         certificate = self.public_certificate(HOSTS[3])
         shutil.copy(certificate, self.inside(RHEL_BUNDLE))
         link = self.enterContext(contextlib.closing(FaultyLink(s3, certificate)))
-        self.c.configure(link.url.replace('127.0.0.1', HOSTS[3]))
+        self.backup_cluster.configure(link.url.replace('127.0.0.1', HOSTS[3]))
         self.enterContext(unittest.mock.patch.dict(os.environ, KEYS))
 
     def public_certificate(self, *hosts):
-        return self_signed_certificate(self.c.work, 'public', dns_names=hosts)
+        return self_signed_certificate(self.backup_cluster.work, 'public', dns_names=hosts)
 
     def ctl(self, host, *arguments, seconds=TIMEOUT_S):
         """Runs mainstayctl against the first member, and returns the CompletedProcess."""
         return run(
             'mainstayctl',
-            f'--endpoints=https://{host}:{self.c.members[0].port}',
+            f'--endpoints=https://{host}:{self.backup_cluster.members[0].port}',
             f'--dial-timeout={seconds}s',
             f'--command-timeout={seconds}s',
             *arguments,
@@ -153,19 +153,28 @@ class OtherHostTest(TestCase):
     def back_up_and_restore(self):
         client = self.use_mutual_tls()
         self.use_s3()
-        leader, *_ = self.c.start()
+        leader, *_ = self.backup_cluster.start()
         written = leader.put({'before': 'the backup'})
-        self.c.wait_until_archived(leader)
+        self.backup_cluster.wait_until_archived(leader)
         written |= leader.put({'after': 'the backup'})
-        self.c.wait_until_archived(leader)
-        for member in self.c.members:
+        self.backup_cluster.wait_until_archived(leader)
+        for member in self.backup_cluster.members:
             self.assertEqual(member.stop(), -signal.SIGTERM, member.log())
             shutil.rmtree(member.dir)
-        dry_run = self.c.utl('restore', '--from', self.c.url, '--dry-run', *leader.identity_flags())
+        dry_run = self.backup_cluster.utl(
+            'restore', '--from', self.backup_cluster.url, '--dry-run', *leader.identity_flags()
+        )
         plan = re.search(r'--plan (\S+)', dry_run)[1]
-        for member in self.c.members:
-            self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
-        for member in self.c.start():
+        for member in self.backup_cluster.members:
+            self.backup_cluster.utl(
+                'restore',
+                '--from',
+                self.backup_cluster.url,
+                '--plan',
+                plan,
+                *member.identity_flags(),
+            )
+        for member in self.backup_cluster.start():
             self.assertEqual(member.contents(), written)
         done = self.ctl(HOSTS[0], '--certs-dir', client, 'get', 'after')
         self.assertEqual(done.stdout, 'after\nthe backup\n', done.stderr)
@@ -185,9 +194,9 @@ class OtherHostTest(TestCase):
         self.back_up_and_restore()
 
     def single_member(self):
-        del self.c.members[1:]
-        self.c.flags = []
-        return self.c.members[0]
+        del self.backup_cluster.members[1:]
+        self.backup_cluster.flags = []
+        return self.backup_cluster.members[0]
 
     def test_the_client_finds_the_ca_bundle_of_each_distribution(self):
         member, certificate = self.single_member(), self.public_certificate()
@@ -217,30 +226,32 @@ class OtherHostTest(TestCase):
         script = 'ulimit -n 4096; for n in {3..1023}; do eval "exec $n</dev/null"; done; exec "$@"'
         member.spawn = functools.partial(member.spawn, 'bash', '-ec', script, '-')
         member.start()
-        self.c.wait_until_archived(member)
+        self.backup_cluster.wait_until_archived(member)
 
     def test_a_restore_looks_up_the_owner_of_the_data_directory(self):
         member = self.single_member()
-        self.c.configure(self.c.url)
+        self.backup_cluster.configure(self.backup_cluster.url)
         member.start()
-        self.c.wait_until_archived(member)
-        home = self.c.work / 'home'
+        self.backup_cluster.wait_until_archived(member)
+        home = self.backup_cluster.work / 'home'
         home.mkdir()
         os.chown(home, 990, 0)
-        self.c.work.chmod(0o755)
+        self.backup_cluster.work.chmod(0o755)
         self.assertIn(
             'owned by etcd',
-            self.c.utl('restore', '--from', self.c.url, '--data-dir', home / 'data'),
+            self.backup_cluster.utl(
+                'restore', '--from', self.backup_cluster.url, '--data-dir', home / 'data'
+            ),
         )
         self.assertEqual((home / 'data/member').stat().st_gid, 991)
 
     def test_the_programs_need_no_file_of_the_host(self):
         for directory in 'etc', 'lib64', 'usr':
             shutil.rmtree(self.root / directory)
-        member, port = self.single_member(), self.c.reserve_port()
+        member, port = self.single_member(), self.backup_cluster.reserve_port()
         member.start()
         self.assertEqual(member.ctl('put', 'key', 'value'), 'OK\n')
-        proxy = self.c.spawn(
+        proxy = self.backup_cluster.spawn(
             'mainstay-proxy',
             'grpc-proxy',
             'start',

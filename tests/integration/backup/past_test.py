@@ -45,26 +45,28 @@ def controlled_pod(manager, spec):
 
 class PastTest(TestCase):
     def setUp(self):
-        self.c = self.enterContext(BackupCluster(1))
-        (self.m,) = self.c.members
+        self.backup_cluster = self.enterContext(BackupCluster(1))
+        (self.server,) = self.backup_cluster.members
 
     def start(self, *flags):
-        self.m.start(*flags)
-        self.c.wait_for_backup(self.m)
+        self.server.start(*flags)
+        self.backup_cluster.wait_for_backup(self.server)
 
     def compact(self):
-        self.m.call('kv/compaction', {'revision': state(self.m)[0]})
+        self.server.call('kv/compaction', {'revision': state(self.server)[0]})
 
     def back_up(self):
-        self.c.wait_until_archived(self.m)
-        self.m.ctl('backup', 'now')
+        self.backup_cluster.wait_until_archived(self.server)
+        self.server.ctl('backup', 'now')
 
     def ctl(self, *arguments, code=0, **variables):
-        done = self.m.try_ctl(
-            *arguments, cwd='/', env=os.environ | {'TMPDIR': str(self.c.scratch)} | variables
+        done = self.server.try_ctl(
+            *arguments,
+            cwd='/',
+            env=os.environ | {'TMPDIR': str(self.backup_cluster.scratch)} | variables,
         )
         self.assertEqual(done.returncode, code, done)
-        self.assertEqual(list(self.c.scratch.iterdir()), [], done)
+        self.assertEqual(list(self.backup_cluster.scratch.iterdir()), [], done)
         return done
 
     def history(self, *arguments):
@@ -75,18 +77,18 @@ class PastTest(TestCase):
         return rows, ' '.join(listed.get('notes', []))
 
     def test_a_compaction_at_any_revision_changes_no_answer(self):
-        self.start('--backup-key-file', os.path.relpath(self.c.key_file))
-        self.m.put({WEB: 'one', 'other': 'x'})
+        self.start('--backup-key-file', os.path.relpath(self.backup_cluster.key_file))
+        self.server.put({WEB: 'one', 'other': 'x'})
         then = moment()
-        self.m.put({WEB: 'two'})
+        self.server.put({WEB: 'two'})
         self.back_up()
-        self.m.ctl('del', '--prefix', '')
+        self.server.ctl('del', '--prefix', '')
         self.assertIn(
             'revision 5 for 1 of 2 keys: mainstayctl undelete other',
             self.ctl('history', 'other').stdout,
         )
-        self.m.put({WEB: 'three'})
-        self.m.put({WEB: 'four'})
+        self.server.put({WEB: 'three'})
+        self.server.put({WEB: 'four'})
 
         def answers():
             return (
@@ -100,7 +102,7 @@ class PastTest(TestCase):
         self.assertEqual([row['revision'] for row in key_rows], [7, 6, 5, 4, 2])
         self.assertEqual([row['revision'] for row in namespace_rows], [7, 6, 5, 4])
         for revision in range(3, 8):
-            self.m.call('kv/compaction', {'revision': revision})
+            self.server.call('kv/compaction', {'revision': revision})
             self.assertEqual(answers(), expected, revision)
         rows, notes = self.history(WEB, '--limit=2')
         self.assertEqual(rows, key_rows[:2])
@@ -110,7 +112,7 @@ class PastTest(TestCase):
         self.assertEqual(self.history('deploy/web', '-n', 'shop', '--since', then)[0], key_rows[:4])
         self.assertIn('-one\n+four\n', self.ctl('history', WEB, '--since', then).stdout)
 
-        for segment in self.c.target.glob('*/log/*'):
+        for segment in self.backup_cluster.target.glob('*/log/*'):
             segment.write_bytes(b'damaged')
         rows, notes = self.history(WEB)
         self.assertEqual(
@@ -130,11 +132,11 @@ class PastTest(TestCase):
     def test_what_a_person_may_have_done_is_listed(self):
         self.start()
         for manager in 'kube-controller-manager', 'k9s':
-            self.m.put({'/registry/pods/shop/p': controlled_pod(manager, {'image': manager})})
-        self.m.ctl('del', '/registry/pods/shop/p')
+            self.server.put({'/registry/pods/shop/p': controlled_pod(manager, {'image': manager})})
+        self.server.ctl('del', '/registry/pods/shop/p')
         self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [4, 3])
         self.assertIn('shopp does not exist', self.ctl('history', '-n', 'shopp', code=1).stderr)
-        self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
+        self.server.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
         self.assertEqual(
             self.ctl('history', '-n', 'shop', '--since=5').stdout, 'No change was found.\n'
         )
@@ -142,16 +144,16 @@ class PastTest(TestCase):
     def test_an_edit_is_found_in_any_namespace_after_a_rollout(self):
         self.start()
         key = '/registry/configmaps/shop/settings'
-        self.m.put(
+        self.server.put(
             {
                 '/registry/namespaces/default': stored('Namespace', 'helm', {}),
                 key: stored('ConfigMap', 'helm', {'mode': 'good'}),
             }
         )
-        self.m.put({key: stored('ConfigMap', 'kubectl', {'mode': 'bad'})})
+        self.server.put({key: stored('ConfigMap', 'kubectl', {'mode': 'bad'})})
         for n in range(200):
-            self.m.put({f'/registry/pods/shop/{n}': controlled_pod('kubelet', {})})
-        self.m.ctl('del', '--prefix', '/registry/pods/')
+            self.server.put({f'/registry/pods/shop/{n}': controlled_pod('kubelet', {})})
+        self.server.ctl('del', '--prefix', '/registry/pods/')
         for flags in ('-n', 'shop'), ('-A',), ('--since=1d',), ('--since', '5m ago'), ():
             listed = self.ctl('history', *flags).stdout
             self.assertRegex(listed, '(.* deleted\n){3}4 .* good -> bad')
@@ -163,15 +165,15 @@ class PastTest(TestCase):
             'the same flag', self.ctl('revert', key, '--revision=3', '--at=2', '-y', code=1).stderr
         )
         self.ctl(*listed.partition('mainstayctl')[2].split(), '-y')
-        self.assertIn('good', self.m.ctl('get', key))
+        self.assertIn('good', self.server.ctl('get', key))
 
     def test_controllers_bury_neither_an_edit_nor_the_command_that_undoes_it(self):
         self.start()
         for n, manager in enumerate(['helm', 'kubectl'] + ['kube-controller-manager'] * 120):
-            self.m.put({WEB: stored('Deployment', manager, {'replicas': n})})
+            self.server.put({WEB: stored('Deployment', manager, {'replicas': n})})
         for n in range(2):  # `revert` refuses this kind.
             value = stored('IP', 'ovn', {'n': n}).replace('"v1"', '"kubeovn.io/v1"')
-            self.m.put({f'/registry/kubeovn.io/ips/{"x" * 60}': value})
+            self.server.put({f'/registry/kubeovn.io/ips/{"x" * 60}': value})
         self.assertRegex(
             self.ctl('history').stdout,
             '(?s)-w table.*busy keys.*revision 3 and all later changes: .* deploy/web',
@@ -179,7 +181,7 @@ class PastTest(TestCase):
         self.assertIn('x' * 60, self.ctl('history', '-w=table').stdout)
         self.assertEqual(len(self.history('--limit=200')[0]), 14)
         self.assertEqual(len(self.history('--limit=200', '--all')[0]), 124)
-        self.m.put({WEB: 'edited'})
+        self.server.put({WEB: 'edited'})
         self.compact()
         self.assertNotIn('To undo', self.ctl('history', WEB, '--search-for=0').stdout)
 
@@ -191,21 +193,21 @@ class PastTest(TestCase):
             ('endpointslices', 'k3s'),
         ):
             for spec in {'a': 1, 'b': 2}, {'a': 1}:
-                self.m.put(
+                self.server.put(
                     {f'/registry/{resource}/shop/{manager}': stored('Endpoints', manager, spec)}
                 )
         self.assertEqual([row['revision'] for row in self.history('-n', 'shop')[0]], [3, 2])
 
     def test_the_suggested_command_reaches_the_same_cluster_and_shows_no_password(self):
-        self.start('--backup-key-file', self.c.key_file)
+        self.start('--backup-key-file', self.backup_cluster.key_file)
         for value in 'good', 'bad':
-            self.m.put({'k': value})
+            self.server.put({'k': value})
         self.compact()
-        enable_auth(self.m)
+        enable_auth(self.server)
         flags = (
             '--user=root:hunter2',
-            f'--from={self.c.url}',
-            f'--backup-key-file={self.c.key_file}',
+            f'--from={self.backup_cluster.url}',
+            f'--backup-key-file={self.backup_cluster.key_file}',
         )
         variables = {'ETCDCTL_INSECURE_DISCOVERY': 'false'}  # The same flag would conflict with it.
         for undo in 'revert', 'undelete':
@@ -219,9 +221,11 @@ class PastTest(TestCase):
                 '--password=hunter2',
                 f'--command-timeout={TIMEOUT_S}s',
                 f'--dial-timeout={TIMEOUT_S}s',
-                env=os.environ | {'TMPDIR': str(self.c.work)} | variables,
+                env=os.environ | {'TMPDIR': str(self.backup_cluster.work)} | variables,
             )
-            self.assertEqual(self.m.ctl('del', 'k', '--prev-kv', flags[0]), '1\nk\ngood\n', done)
+            self.assertEqual(
+                self.server.ctl('del', 'k', '--prev-kv', flags[0]), '1\nk\ngood\n', done
+            )
 
     def test_a_secret_inside_a_string_is_hidden(self):
         self.start()
@@ -231,7 +235,7 @@ class PastTest(TestCase):
             'quoted': json.dumps(manifest),
             'to': 'kind: Secret\nmetadata: shown',
         }
-        self.m.put(
+        self.server.put(
             {WEB: stored('Widget', 'kapp', spec, annotations={'kapp.k14s.io/original': manifest})}
         )
         diff = self.ctl('history', WEB, '--diff').stdout
@@ -241,23 +245,23 @@ class PastTest(TestCase):
     def test_the_listed_time_of_a_write_selects_that_write(self):
         self.start()
         # A segment that began during the write would give it a later time.
-        self.m.restart('--backup-to=')
-        self.m.put({'k': 'one'})
+        self.server.restart('--backup-to=')
+        self.server.put({'k': 'one'})
         listed = self.ctl('history', 'k').stdout.splitlines()[-1].split()[1]
-        self.m.put({'k': 'two'})
+        self.server.put({'k': 'two'})
         self.compact()
-        self.m.restart()
+        self.server.restart()
         self.assertEqual(self.ctl('get', 'k', '--at', listed).stdout, 'k\none\n')
         self.assertEqual(self.ctl('get', 'k', '--at', listed.partition('T')[2]).stdout, 'k\none\n')
         self.assertEqual(len(self.history('k', '--until', listed)[0]), 1)
 
     def test_a_namespace_shows_the_edits_without_the_noise(self):
         self.start()
-        self.m.put({WEB: stored('Deployment', 'helm', {'image': 'web:1'})})
+        self.server.put({WEB: stored('Deployment', 'helm', {'image': 'web:1'})})
         then = moment()
-        self.m.put({WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'})})
+        self.server.put({WEB: stored('Deployment', 'kubectl-set', {'image': 'web:2'})})
         self.compact()
-        self.m.put(
+        self.server.put(
             {
                 '/registry/example.com/widgets/shop/w\x1b': stored('Widget', 'argo', {}),
                 '/registry/pods/shop/p': controlled_pod('kubelet', {}),
@@ -291,27 +295,33 @@ class PastTest(TestCase):
             self.ctl('history', 'deploy/web', '-n', 'shop', '--until=3').stdout,
         )
         for phase in 'pending', 'deployed':
-            self.m.put({'/registry/secrets/shop/sh.helm.release.v1.web.v2': phase})
+            self.server.put({'/registry/secrets/shop/sh.helm.release.v1.web.v2': phase})
         self.assertIn(
             'revert deploy/web', self.ctl('history', '-n', 'shop', '--since', then).stdout
         )
-        self.m.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
-        self.m.ctl('del', WEB)
+        self.server.put({'/registry/namespaces/shop': stored('Namespace', 'helm', {})})
+        self.server.ctl('del', WEB)
         self.assertIn(
             f'restore  {WEB}', self.ctl('undelete', 'deploy/web', '-n', 'shop', '--dry-run').stdout
         )
 
     def test_the_lineage_before_a_restore_is_read_only_on_request(self):
         self.start()
-        self.m.put({'k': 'old'})
+        self.server.put({'k': 'old'})
         then = moment()
-        self.c.save(self.m, {'k': 'last'})
-        self.m.stop()
-        (parent,) = self.c.lineages()
-        self.m.dir = self.c.work / 'restored'
-        self.c.utl('restore', '--from', self.c.url, '--at=latest', *self.m.identity_flags())
+        self.backup_cluster.save(self.server, {'k': 'last'})
+        self.server.stop()
+        (parent,) = self.backup_cluster.lineages()
+        self.server.dir = self.backup_cluster.work / 'restored'
+        self.backup_cluster.utl(
+            'restore',
+            '--from',
+            self.backup_cluster.url,
+            '--at=latest',
+            *self.server.identity_flags(),
+        )
         self.start()
-        self.m.put({'k': 'new'})
+        self.server.put({'k': 'new'})
         self.assertIn(f'--lineage {parent}', self.ctl('get', 'k', '--at', then, code=1).stderr)
         self.assertIn(f'--lineage {parent}', self.history('k')[1])
         self.assertEqual(self.ctl('get', 'k', '--at', then, '--lineage', parent).stdout, 'k\nold\n')
@@ -320,14 +330,14 @@ class PastTest(TestCase):
         )
 
     def test_only_a_local_member_chooses_where_credentials_go(self):
-        s3 = self.enterContext(contextlib.closing(S3Server(self.c)))
+        s3 = self.enterContext(contextlib.closing(S3Server(self.backup_cluster)))
         s3.start()
         link = self.enterContext(contextlib.closing(FaultyLink(s3)))
-        self.c.configure(link.url)
-        self.m.environment = KEYS
+        self.backup_cluster.configure(link.url)
+        self.server.environment = KEYS
         self.start()
-        self.m.put({'k': 'old', 'other': ''})
-        self.m.ctl('del', 'k')
+        self.server.put({'k': 'old', 'other': ''})
+        self.server.ctl('del', 'k')
         self.compact()
         seen = []
         link.fault = lambda request: seen.append(str(request.headers))
@@ -337,7 +347,7 @@ class PastTest(TestCase):
             ).stdout,
             'k\nold\n',
         )
-        own = self.c.work / 'own'
+        own = self.backup_cluster.work / 'own'
         own.write_text('aws_access_key_id = PRIVATE\naws_secret_access_key = x\n')
         for command in (('get', 'k', '--at=2'), ('undelete', 'k', '--dry-run')):
             self.assertRegex(
@@ -351,48 +361,53 @@ class PastTest(TestCase):
         self.addCleanup(resume.set)
 
         def hang_once_data_is_unpacked(request):
-            return any(self.c.scratch.glob('*/backup.store')) and not resume.wait(TIMEOUT_S)
+            return any(self.backup_cluster.scratch.glob('*/backup.store')) and not resume.wait(
+                TIMEOUT_S
+            )
 
         link.fault = hang_once_data_is_unpacked
-        command = self.m.spawn_ctl('get', 'k', '--at=2', '--scratch-dir', self.c.scratch)
-        wait_until(lambda: any(self.c.scratch.glob('*/backup.store')))
+        command = self.server.spawn_ctl(
+            'get', 'k', '--at=2', '--scratch-dir', self.backup_cluster.scratch
+        )
+        wait_until(lambda: any(self.backup_cluster.scratch.glob('*/backup.store')))
         command.process.send_signal(signal.SIGKILL)
-        wait_until(lambda: not any(self.c.scratch.iterdir()))
+        wait_until(lambda: not any(self.backup_cluster.scratch.iterdir()))
 
     def test_a_reported_directory_is_shown_to_root_but_never_written_back(self):
-        self.start('--backup-key-file', self.c.key_file)
-        self.m.put({'k': 'old'})
-        self.m.ctl('del', 'k')
+        self.start('--backup-key-file', self.backup_cluster.key_file)
+        self.server.put({'k': 'old'})
+        self.server.ctl('del', 'k')
         self.compact()
         # The first flag rules out the local member.
-        remote = '--backup-credentials-file=', '--backup-key-file', self.c.key_file
+        remote = '--backup-credentials-file=', '--backup-key-file', self.backup_cluster.key_file
         self.assertIn(
             'or give --backup-key-file', self.ctl('get', 'k', '--at=2', remote[0], code=1).stderr
         )
         self.assertEqual(self.ctl('get', 'k', '--at=2', *remote).stdout, 'k\nold\n')
         self.assertIn(
-            f'--from={self.c.url}', self.ctl('undelete', 'k', '--yes', *remote, code=1).stderr
+            f'--from={self.backup_cluster.url}',
+            self.ctl('undelete', 'k', '--yes', *remote, code=1).stderr,
         )
         self.assertIn(
             '--scratch-dir', self.ctl('get', 'k', '--at=2', TMPDIR='/missing', code=1).stderr
         )
         self.ctl('get', 'k', '--at=3', TMPDIR='/missing')
-        self.m.ctl('user', 'add', 'app:secret')
-        enable_auth(self.m)
+        self.server.ctl('user', 'add', 'app:secret')
+        enable_auth(self.server)
         for command in (('get', 'k', '--at=2'), ('history', '-n', 'shop')):
             self.assertIn('root role', self.ctl(*command, '--user=app:secret', code=1).stderr)
 
     @unittest.skipUnless(os.geteuid() == 0, 'only root can start a member as another user')
     def test_root_reads_a_key_only_with_the_rights_of_the_member(self):
-        wrapper = self.c.work / 'mainstay'
+        wrapper = self.backup_cluster.work / 'mainstay'
         wrapper.write_text(
             '#!/bin/sh\nexec setpriv --reuid=65534 --regid=65534 --groups=7 '
-            f'/proc/self/fd/9 "$@" 9<"{self.m.binary}"\n'
+            f'/proc/self/fd/9 "$@" 9<"{self.server.binary}"\n'
         )
-        for path in (wrapper, self.c.work, self.c.target):
+        for path in (wrapper, self.backup_cluster.work, self.backup_cluster.target):
             path.chmod(0o777)
-        os.chown(self.c.key_file, 0, 7)
-        self.c.key_file.chmod(0o640)
+        os.chown(self.backup_cluster.key_file, 0, 7)
+        self.backup_cluster.key_file.chmod(0o640)
         # This stands for a set-user-ID program that inherits the note. It starts first, so that it
         # is found first.
         holder = self.enterContext(
@@ -403,9 +418,9 @@ class PastTest(TestCase):
                 stdout=subprocess.PIPE,
             )
         )
-        self.m.binary = wrapper
-        self.start('--backup-key-file', self.c.key_file)
-        self.m.put({'k': 'old', 'other': ''})
+        self.server.binary = wrapper
+        self.start('--backup-key-file', self.backup_cluster.key_file)
+        self.server.put({'k': 'old', 'other': ''})
         self.compact()
 
         def get():  # Unlike run(), this keeps all of root's capabilities.
@@ -413,7 +428,7 @@ class PastTest(TestCase):
                 [
                     binary('mainstayctl'),
                     '--endpoints',
-                    self.m.address,
+                    self.server.address,
                     f'--command-timeout={TIMEOUT_S}s',
                     'get',
                     'k',
@@ -424,23 +439,24 @@ class PastTest(TestCase):
                 timeout=TIMEOUT_S,
             )
 
-        if not os.path.exists(f'/proc/{self.m.process.pid}/root'):
+        if not os.path.exists(f'/proc/{self.server.process.pid}/root'):
             self.skipTest('root lacks CAP_SYS_PTRACE')
         done = get()
         self.assertEqual(done.stdout, 'k\nold\n', done)
         (note,) = (
             path
-            for path in glob.glob(f'/proc/{self.m.process.pid}/fd/*')
+            for path in glob.glob(f'/proc/{self.server.process.pid}/fd/*')
             if 'backup-settings' in os.path.realpath(path)
         )
         print(note, file=holder.stdin, flush=True)
         self.assertEqual(holder.stdout.readline(), '\n')
-        for segment in self.c.target.glob('*/log/*'):
+        for segment in self.backup_cluster.target.glob('*/log/*'):
             segment.chmod(0)
         self.assertIn('permission denied', get().stderr.lower())
-        os.chown(self.c.key_file, 0, 0)
+        os.chown(self.backup_cluster.key_file, 0, 0)
         self.assertIn(
-            f"open the member's {self.c.key_file}: permission denied", get().stderr.lower()
+            f"open the member's {self.backup_cluster.key_file}: permission denied",
+            get().stderr.lower(),
         )
 
 

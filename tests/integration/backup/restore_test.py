@@ -23,16 +23,16 @@ class RestoreTestCase(TestCase):
     size = 1
 
     def setUp(self):
-        self.c = self.enterContext(BackupCluster(self.size, encrypted=True))
-        self.m = self.c.members[0]
+        self.backup_cluster = self.enterContext(BackupCluster(self.size, encrypted=True))
+        self.server = self.backup_cluster.members[0]
         self.variables = {
-            'MAINSTAY_BACKUP_TO': self.c.url,
-            'MAINSTAY_BACKUP_KEY_FILE': str(self.c.key_file),
+            'MAINSTAY_BACKUP_TO': self.backup_cluster.url,
+            'MAINSTAY_BACKUP_KEY_FILE': str(self.backup_cluster.key_file),
         }
-        self.c.wait_until_archived(self.c.start()[0])
+        self.backup_cluster.wait_until_archived(self.backup_cluster.start()[0])
 
     def save(self, pairs):
-        return self.c.save(self.m, pairs)
+        return self.backup_cluster.save(self.server, pairs)
 
     def attempt(self, *arguments, **variables):
         """Runs mainstayutl with the backup settings in its environment instead of its flags."""
@@ -41,8 +41,13 @@ class RestoreTestCase(TestCase):
             for name, value in os.environ.items()
             if name == 'PATH' or name.endswith('SAN_OPTIONS')
         }
-        environment = {**kept, 'TMPDIR': str(self.c.scratch), **self.variables, **variables}
-        return run('mainstayutl', *arguments, env=environment, cwd=self.c.work)
+        environment = {
+            **kept,
+            'TMPDIR': str(self.backup_cluster.scratch),
+            **self.variables,
+            **variables,
+        }
+        return run('mainstayutl', *arguments, env=environment, cwd=self.backup_cluster.work)
 
     def utl(self, *arguments, **variables):
         done = self.attempt(*arguments, **variables)
@@ -61,16 +66,16 @@ class RestoreTestCase(TestCase):
         return error
 
     def plan(self, *flags, **variables):
-        variables.setdefault('ETCD_DATA_DIR', str(self.c.work / 'planned'))
+        variables.setdefault('ETCD_DATA_DIR', str(self.backup_cluster.work / 'planned'))
         return json.loads(self.utl('restore', '--dry-run', '-w', 'json', *flags, **variables))
 
     def lose_all_members(self):
-        for member in self.c.members:
+        for member in self.backup_cluster.members:
             member.lose_disk()
 
     def env_file(self, member, *lines):
         """Writes the member's settings to NAME.env, and returns the path."""
-        path = self.c.work / f'{member.name}.env'
+        path = self.backup_cluster.work / f'{member.name}.env'
         path.write_text(
             '\n'.join([f'ETCD_NAME={member.name}', f'ETCD_DATA_DIR={member.dir}', *lines])
         )
@@ -79,19 +84,19 @@ class RestoreTestCase(TestCase):
 
 class SourceTest(RestoreTestCase):
     def test_the_commands_read_the_servers_variables_and_flags_win(self):
-        c = self.c
+        cluster = self.backup_cluster
         self.save({'/a/k': 'v'})
         self.assertEqual(self.utl('snapshot', 'get', '/a/k'), '/a/k\nv\n')
         self.assertIn('/a/k', self.utl('snapshot', 'ls'))
-        self.assertIn(c.backups()[0], self.utl('snapshot', 'ls', '--backups'))
+        self.assertIn(cluster.backups()[0], self.utl('snapshot', 'ls', '--backups'))
         self.assertIn('added', self.utl('snapshot', 'diff', '--at=1'))
         self.assertIn('Unpacked revision 2', self.utl('snapshot', 'unpack', 'db'))
         self.utl('drill')
         self.utl(
             'drill',
             '--from',
-            c.url,
-            *c.access,
+            cluster.url,
+            *cluster.access,
             MAINSTAY_BACKUP_TO='file:///missing',
             MAINSTAY_BACKUP_KEY_FILE='/missing',
         )
@@ -108,11 +113,11 @@ class SourceTest(RestoreTestCase):
         self.assertIn(
             'give --from URL or set MAINSTAY_BACKUP_TO', self.error('drill', MAINSTAY_BACKUP_TO='')
         )
-        self.assertIn('and a file name', self.error('snapshot', 'unpack', c.url))
+        self.assertIn('and a file name', self.error('snapshot', 'unpack', cluster.url))
 
     def test_the_snapshot_commands_take_their_source_from_the_flag(self):
         before = self.save({'/p/a': 'old'})[0]
-        self.m.call('kv/compaction', {'revision': before})
+        self.server.call('kv/compaction', {'revision': before})
         self.save({'/p/a': 'new'})
         self.variables['MAINSTAY_BACKUP_TO'] = 'file:///missing'
         for arguments, expected in (
@@ -123,11 +128,14 @@ class SourceTest(RestoreTestCase):
             (('diff', '--at', str(before)), 'changed'),
             (('unpack', 'db'), 'Unpacked'),
         ):
-            done = self.attempt('snapshot', *arguments, '--from', self.c.url)
+            done = self.attempt('snapshot', *arguments, '--from', self.backup_cluster.url)
             self.assertIn(expected, done.stdout, done.stderr)
             self.assertNotIn('"level":"info"', done.stderr)
         self.assertIn(
-            'but not both', self.error('snapshot', 'ls', self.c.url, '--from', self.c.url)
+            'but not both',
+            self.error(
+                'snapshot', 'ls', self.backup_cluster.url, '--from', self.backup_cluster.url
+            ),
         )
         self.assertIn('--from must be', self.error('snapshot', 'ls', '--from='))
 
@@ -135,11 +143,12 @@ class SourceTest(RestoreTestCase):
         self.save({'k': 'v'})
         written = now()
         wait_until(
-            lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0, self.c.logs
+            lambda: self.attempt('snapshot', 'ls', '--at', written).returncode == 0,
+            self.backup_cluster.logs,
         )
         wait_until(
             lambda: self.attempt('snapshot', 'get', 'k', '--at', ago(written)).stdout == 'k\nv\n',
-            self.c.logs,
+            self.backup_cluster.logs,
         )
         self.assertIn('the oldest backup is', self.error('snapshot', 'get', 'k', '--at', '-24h'))
         self.assertIn('the oldest backup is of', self.error('snapshot', 'get', 'k', '--at', '10h'))
@@ -155,8 +164,10 @@ class SourceTest(RestoreTestCase):
             ('g\\\nh"i"', 'gh"i"'),
             ('"j\\\nk\nl" m', 'jk\nlm'),
         ):
-            shutil.copy(self.c.key_file, self.c.work / name)
-            path = self.env_file(self.m, '# A comment="', '', f' MAINSTAY_BACKUP_KEY_FILE ={value}')
+            shutil.copy(self.backup_cluster.key_file, self.backup_cluster.work / name)
+            path = self.env_file(
+                self.server, '# A comment="', '', f' MAINSTAY_BACKUP_KEY_FILE ={value}'
+            )
             self.assertEqual(
                 self.utl(
                     'snapshot', 'get', 'k', '--env-file', path, MAINSTAY_BACKUP_KEY_FILE='/missing'
@@ -169,7 +180,9 @@ class SourceTest(RestoreTestCase):
             ('export MAINSTAY_BACKUP_KEY_FILE=hunter2', 0),
             ('A="hunter2', 1),
         ):
-            done = self.attempt('snapshot', 'get', 'k', '--env-file', self.env_file(self.m, line))
+            done = self.attempt(
+                'snapshot', 'get', 'k', '--env-file', self.env_file(self.server, line)
+            )
             self.assertEqual(done.returncode, code, done.stderr)
             self.assertIn('line 3 of', done.stderr)
             self.assertNotIn('hunter2', done.stderr)
@@ -182,7 +195,7 @@ class SourceTest(RestoreTestCase):
                 '--from',
                 's3://bucket?endpoint=http://127.0.0.1:1',
                 '--env-file',
-                self.env_file(self.m, *lines),
+                self.env_file(self.server, *lines),
                 AWS_EC2_METADATA_DISABLED='true',
                 **shell,
             )
@@ -201,22 +214,22 @@ class SourceTest(RestoreTestCase):
 
 class OneMemberTest(RestoreTestCase):
     def test_the_default_restore_bumps_and_compacts_and_prints_no_log_lines(self):
-        m = self.m
+        member = self.server
         self.save({'k': 'v'})
         self.lose_all_members()
-        done = self.attempt('restore', '--env-file', self.env_file(m))
+        done = self.attempt('restore', '--env-file', self.env_file(member))
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertNotIn('restored snapshot', done.stderr)
         self.assertRegex(
             done.stdout,
             f'(?s)^Restored member m1.*revision 2 of.*Starts at +revision {BUMP + 2},.*'
-            f'm1 at {m.peer_url}.*{m.dir}, owned by.*Start the member',
+            f'm1 at {member.peer_url}.*{member.dir}, owned by.*Start the member',
         )
-        m.start()
-        revision, compacted, _ = state(m)
+        member.start()
+        revision, compacted, _ = state(member)
         self.assertEqual(revision, BUMP + 2)
         self.assertEqual(compacted, BUMP + 2)
-        self.assertEqual(m.contents(), {'k': 'v'})
+        self.assertEqual(member.contents(), {'k': 'v'})
 
     def test_a_dry_run_says_what_is_discarded_and_a_restore_without_a_bump_warns(self):
         self.save({'a': '1', 'b': '2', 'c': '3'})
@@ -224,14 +237,14 @@ class OneMemberTest(RestoreTestCase):
             self.utl('restore', '--dry-run', '--at=2', '--data-dir=new'),
             'Discards +revisions 3 to 4,',
         )
-        self.assertFalse((self.c.work / 'new').exists())
+        self.assertFalse((self.backup_cluster.work / 'new').exists())
         done = self.attempt('restore', '--at=2', '--data-dir=new', '--bump-revision=0')
         self.assertIn('revision 2, which is not safe for Kubernetes', done.stdout)
         self.assertIn('clients may have seen revision 4', done.stderr)
 
     def test_a_dry_run_refuses_what_the_real_run_refuses(self):
         self.assertIn('the data directory is unknown', self.refusal())
-        (self.c.work / 'used/other').mkdir(parents=True)
+        (self.backup_cluster.work / 'used/other').mkdir(parents=True)
         self.assertIn('not empty', self.refusal('--data-dir=used'))
         self.assertIn('is relative', self.refusal(ETCD_DATA_DIR='data'))
         self.assertIn(
@@ -241,49 +254,56 @@ class OneMemberTest(RestoreTestCase):
         for flag, error in (
             ('--name=m9', 'not among the members'),
             ('--wal-dir=new/member/x', 'is inside'),
-            (f'--data-dir={self.c.key_file}/x', 'cannot write'),
+            (f'--data-dir={self.backup_cluster.key_file}/x', 'cannot write'),
             ('--backup-key-file=new/key', 'copy it elsewhere'),
             ('--backup-key-file=', "members' key file"),
             ('--backup-key-file=lost', 'cannot read the backup key'),
         ):
             self.assertIn(error, self.refusal('--data-dir=new', flag))
-        self.assertFalse((self.c.work / 'new').exists())
+        self.assertFalse((self.backup_cluster.work / 'new').exists())
 
     def test_the_printed_command_keeps_a_flag_that_overrides_a_variable(self):
-        m = self.m
+        member = self.server
         self.variables['ETCD_INITIAL_ADVERTISE_PEER_URLS'] = 'http://10.9.9.9:2380'
         plan = self.utl(
-            'restore', '--dry-run', '--data-dir', m.dir, '--initial-advertise-peer-urls', m.peer_url
+            'restore',
+            '--dry-run',
+            '--data-dir',
+            member.dir,
+            '--initial-advertise-peer-urls',
+            member.peer_url,
         )
         self.assertIn('must have MAINSTAY_BACKUP_TO, MAINSTAY_BACKUP_KEY_FILE.', plan)
         self.lose_all_members()
         result = json.loads(
             self.utl(*shlex.split(re.search('restore --plan .*', plan)[0]), '-w', 'json')
         )
-        m.start()
+        member.start()
         # Even a store without writes starts at the printed revision.
         self.assertIs(result['written'], True)
         self.assertEqual(result['start_revision'], BUMP + 1)
-        self.assertEqual(state(m)[0], BUMP + 1)
+        self.assertEqual(state(member)[0], BUMP + 1)
 
     def test_a_directory_that_is_unknown_in_use_or_not_empty_is_refused(self):
-        m = self.m
+        member = self.server
         self.assertIn(
             'ETCD_CONFIG_FILE is set',
             self.error('restore', ETCD_NAME='m1', ETCD_CONFIG_FILE='config.yaml'),
         )
-        self.assertIn('a member is running in', self.error('restore', '--data-dir', m.dir))
-        m.kill()
-        before = files(m.dir)
-        self.assertIn('move the old directory aside', self.error('restore', '--data-dir', m.dir))
+        self.assertIn('a member is running in', self.error('restore', '--data-dir', member.dir))
+        member.kill()
+        before = files(member.dir)
+        self.assertIn(
+            'move the old directory aside', self.error('restore', '--data-dir', member.dir)
+        )
         self.assertIn(
             'move the old directory aside',
-            self.error('restore', '--data-dir=new', ETCD_WAL_DIR=str(m.wal)),
+            self.error('restore', '--data-dir=new', ETCD_WAL_DIR=str(member.wal)),
         )
-        self.assertEqual(files(m.dir), before)
+        self.assertEqual(files(member.dir), before)
 
     def test_a_directory_is_never_guessed_from_the_current_directory(self):
-        data, wal = self.c.work / 'data', self.c.work / 'wal'
+        data, wal = self.backup_cluster.work / 'data', self.backup_cluster.work / 'wal'
         self.assertIn('give --data-dir', self.error('restore', ETCD_NAME='m1'))
         self.assertIn('give --data-dir', self.error('restore', ETCD_DATA_DIR='data'))
         self.assertIn(
@@ -299,9 +319,13 @@ class OneMemberTest(RestoreTestCase):
         self.assertNotEqual(list(wal.glob('*.wal')), [])
 
     def kill_before_the_download(self, directory):
-        os.mkfifo(self.c.work / 'never')
-        restore = self.c.command('restore', '--from', self.c.url, '--data-dir', directory)
-        with subprocess.Popen([*restore, '--backup-key-file', self.c.work / 'never']) as process:
+        os.mkfifo(self.backup_cluster.work / 'never')
+        restore = self.backup_cluster.command(
+            'restore', '--from', self.backup_cluster.url, '--data-dir', directory
+        )
+        with subprocess.Popen(
+            [*restore, '--backup-key-file', self.backup_cluster.work / 'never']
+        ) as process:
             try:
                 wait_until((directory / 'member.part').exists, str)
             finally:
@@ -309,11 +333,11 @@ class OneMemberTest(RestoreTestCase):
 
     def test_no_member_starts_after_a_restore_was_killed_before_the_download(self):
         self.lose_all_members()
-        self.kill_before_the_download(self.m.dir)
-        self.error('restore', '--data-dir', self.m.dir, '--at=99')
-        self.assertIn('restore that was interrupted', self.m.startup_error())
-        self.utl('restore', '--data-dir', self.m.dir)
-        self.m.start()
+        self.kill_before_the_download(self.server.dir)
+        self.error('restore', '--data-dir', self.server.dir, '--at=99')
+        self.assertIn('restore that was interrupted', self.server.startup_error())
+        self.utl('restore', '--data-dir', self.server.dir)
+        self.server.start()
 
     def test_a_machine_with_another_name_or_address_must_list_the_members(self):
         for variables in (
@@ -325,7 +349,7 @@ class OneMemberTest(RestoreTestCase):
                 'list the new members in --initial-cluster',
                 self.error('restore', '--data-dir=new', **variables),
             )
-            self.assertFalse((self.c.work / 'new').exists())
+            self.assertFalse((self.backup_cluster.work / 'new').exists())
         self.assertIn(
             'other at http://10.0.0.1:2380',
             self.utl(
@@ -338,19 +362,22 @@ class OneMemberTest(RestoreTestCase):
         )
 
     def test_a_learner_is_left_out(self):
-        self.m.call('cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True})
+        self.server.call(
+            'cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
+        )
         self.save({'k': 'v'})
         plan = self.plan()
         self.assertEqual([one['name'] for one in plan['members']], ['m1'])
         self.assertEqual(plan['left_out'], ['http://127.0.0.1:1'])
 
     def test_members_that_changed_after_the_restored_time_must_be_listed(self):
-        m = self.m
+        member = self.server
         revision = self.save({'k': 'v'})[0]
-        m.restart('--name=renamed', f'--initial-cluster=renamed={m.peer_url}')
+        member.restart('--name=renamed', f'--initial-cluster=renamed={member.peer_url}')
         self.save({'k': 'later'})
         wait_until(
-            lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr, m.log
+            lambda: 'members "renamed"' in self.attempt('snapshot', 'ls', '--backups').stderr,
+            member.log,
         )
         self.assertRegex(
             self.error('restore', '--dry-run', '--data-dir=new', '--at', revision),
@@ -358,28 +385,28 @@ class OneMemberTest(RestoreTestCase):
         )
 
     def test_a_plan_is_refused_after_its_cluster_has_written(self):
-        m = self.m
+        member = self.server
         self.save({'k': 'v'})
         self.lose_all_members()
-        restore = ('restore', '--plan', self.plan()['plan'], '--data-dir', m.dir)
+        restore = ('restore', '--plan', self.plan()['plan'], '--data-dir', member.dir)
         self.utl(*restore)
-        m.start()
+        member.start()
         self.save({'k': 'later'})
         self.lose_all_members()
         self.assertIn(f'has already reached revision {BUMP + 3}', self.error(*restore))
         self.assertEqual(self.plan('--at=2')['start_revision'], 2 * BUMP + 2)
 
     def test_a_plan_is_refused_if_another_plan_has_used_its_revision(self):
-        m = self.m
+        member = self.server
         self.save({'a': '1', 'b': '2'})
         self.lose_all_members()
         first, same_start, next_start = (
             self.plan(f'--at={revision}', f'--bump-revision={bump}')['plan']
             for revision, bump in ((2, 1000), (3, 999), (3, 1000))
         )
-        self.utl('restore', '--plan', first, '--data-dir', m.dir)
-        m.start()
-        self.c.wait_for_backup(m)
+        self.utl('restore', '--plan', first, '--data-dir', member.dir)
+        member.start()
+        self.backup_cluster.wait_for_backup(member)
         self.assertIn(
             'already reached revision 1002', self.refusal('--plan', same_start, '--data-dir=new')
         )
@@ -389,24 +416,24 @@ class OneMemberTest(RestoreTestCase):
             'already reached revision 1003',
             self.error('restore', '--plan', next_start, '--data-dir=new'),
         )
-        self.assertFalse((self.c.work / 'new').exists())
+        self.assertFalse((self.backup_cluster.work / 'new').exists())
 
     def home_of_service(self):
         """Returns a directory like /var/lib/mainstay, which belongs to user 4242."""
         if os.geteuid() != 0:
             self.skipTest('only root can act as another user')
-        home = self.c.work / 'home'
+        home = self.backup_cluster.work / 'home'
         home.mkdir(0o700)
         os.chown(home, 4242, 4343)
-        self.c.work.chmod(0o755)
-        self.c.scratch.chmod(0o700)
+        self.backup_cluster.work.chmod(0o755)
+        self.backup_cluster.scratch.chmod(0o700)
         return home
 
     def test_root_writes_as_the_owner_of_the_parent_also_after_an_interruption(self):
         home = self.home_of_service()
         self.error('restore', '--data-dir', home / 'new/data/', '--at=99')
         self.assertEqual(list(home.iterdir()), [])
-        self.assertEqual(list(self.c.scratch.iterdir()), [])
+        self.assertEqual(list(self.backup_cluster.scratch.iterdir()), [])
         self.kill_before_the_download(home / 'new/data')
         self.assertIn(
             'owned by 4242',
@@ -415,14 +442,14 @@ class OneMemberTest(RestoreTestCase):
         self.assertEqual(
             {(path.stat().st_uid, path.stat().st_gid) for path in home.rglob('*')}, {(4242, 4343)}
         )
-        wait_until(lambda: not list(self.c.scratch.iterdir()), str)
+        wait_until(lambda: not list(self.backup_cluster.scratch.iterdir()), str)
         (home / 'roots/member.part').mkdir(parents=True)
         self.assertIn(
             'user 4242, who cannot write to', self.error('restore', '--data-dir', home / 'roots')
         )
 
     def test_the_service_user_cannot_redirect_root_with_a_symbolic_link(self):
-        home, victim = self.home_of_service(), self.c.work / 'victim'
+        home, victim = self.home_of_service(), self.backup_cluster.work / 'victim'
         for link, names in (
             ('wal', []),
             ('data', []),
@@ -438,10 +465,10 @@ class OneMemberTest(RestoreTestCase):
                 for path in home.rglob('*'):
                     os.lchown(path, 4242, 4343)
                 # Unlike self.attempt(), this keeps root's right to ignore file permissions.
-                done = self.c.attempt(
+                done = self.backup_cluster.attempt(
                     'restore',
                     '--from',
-                    self.c.url,
+                    self.backup_cluster.url,
                     '--data-dir',
                     home / 'data',
                     *(['--wal-dir', home / link] if link == 'wal' else []),
@@ -454,19 +481,19 @@ class OneMemberTest(RestoreTestCase):
 
     def test_snapshot_restore_warns_about_kubernetes_data_without_a_bump(self):
         def warns(name, *flags):
-            self.m.ctl('snapshot', 'save', self.c.work / f'{name}.db')
+            self.server.ctl('snapshot', 'save', self.backup_cluster.work / f'{name}.db')
             done = self.attempt('snapshot', 'restore', f'{name}.db', '--data-dir', name, *flags)
             self.assertEqual(done.returncode, 0, done.stderr)
             return 'holds Kubernetes data' in done.stderr
 
-        self.m.put({'/config': 'v'})
+        self.server.put({'/config': 'v'})
         self.assertFalse(warns('other'))
-        self.m.put({'/tenant/namespaces/default': 'k8s\0'})
+        self.server.put({'/tenant/namespaces/default': 'k8s\0'})
         self.assertTrue(warns('tenant'))
-        self.m.ctl('del', '/tenant/namespaces/default')
-        revision = self.m.call('maintenance/status', {})['header']['revision']
-        self.m.call('kv/compaction', {'revision': revision, 'physical': True})
-        self.m.put({'/registry/namespaces/default': 'v'})
+        self.server.ctl('del', '/tenant/namespaces/default')
+        revision = self.server.call('maintenance/status', {})['header']['revision']
+        self.server.call('kv/compaction', {'revision': revision, 'physical': True})
+        self.server.put({'/registry/namespaces/default': 'v'})
         self.assertTrue(warns('plain'))
         self.assertFalse(warns('bumped', '--bump-revision=1000', '--mark-compacted'))
 
@@ -475,11 +502,11 @@ class ThreeMembersTest(RestoreTestCase):
     size = 3
 
     def test_the_printed_commands_restore_one_state_although_the_cluster_wrote_more(self):
-        c = self.c
+        cluster = self.backup_cluster
         revision = self.save({'k': 'planned'})[0]
         # Only m1 has the token, as if the others had joined later.
-        for member in c.members:
-            if member is self.m:
+        for member in cluster.members:
+            if member is self.server:
                 self.env_file(member, 'ETCD_INITIAL_CLUSTER_TOKEN=a token')
             else:
                 self.env_file(member, 'ETCD_INITIAL_CLUSTER=stale')
@@ -489,31 +516,31 @@ class ThreeMembersTest(RestoreTestCase):
         for command in commands:
             self.assertIn('Nothing was written', self.utl(*shlex.split(command), '--dry-run'))
         # This changes the state, but not the revision.
-        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
-        self.m.call('kv/put', {'key': encode('k'), 'value': encode('later')})
-        c.wait_until_archived(self.m)
+        self.server.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.server.call('kv/put', {'key': encode('k'), 'value': encode('later')})
+        cluster.wait_until_archived(self.server)
         self.lose_all_members()
-        target = files(c.target)
+        target = files(cluster.target)
         self.assertEqual(
             [self.utl(*shlex.split(command)).split('\n')[0] for command in commands],
-            [f'Restored member {member.name}.' for member in c.members],
+            [f'Restored member {member.name}.' for member in cluster.members],
         )
-        self.assertEqual(files(c.target), target)
-        for member in c.start():
+        self.assertEqual(files(cluster.target), target)
+        for member in cluster.start():
             self.assertEqual(state(member)[0], BUMP + revision)
             self.assertEqual(member.contents(), {'k': 'planned'})
             self.assertNotIn('leases', member.call('lease/leases', {}))
 
     def test_a_member_can_follow_the_plan_after_the_others_have_started(self):
-        c = self.c
+        cluster = self.backup_cluster
         self.save({'k': 'v'})
         self.lose_all_members()
         plan = self.plan()['plan']
-        *early, late = c.members
+        *early, late = cluster.members
         for member in early:
             self.utl('restore', '--plan', plan, '--env-file', self.env_file(member))
         start_together(early)
-        restored = c.wait_for_backup(self.m)
+        restored = cluster.wait_for_backup(self.server)
         self.assertNotIn(
             'including lineage',
             self.utl('restore', '--plan', plan, '--env-file', self.env_file(late)),
@@ -523,11 +550,11 @@ class ThreeMembersTest(RestoreTestCase):
 
     def test_several_members_need_a_plan(self):
         self.save({'k': 'v'})
-        for flags in (), ('--at=2',), ('--backup', self.c.backups()[0]):
+        for flags in (), ('--at=2',), ('--backup', self.backup_cluster.backups()[0]):
             done = self.attempt('restore', '--name=m1', '--data-dir=new', *flags)
             self.assertEqual(done.returncode, 1)
             self.assertEqual(done.stdout.count('restore --plan'), 3)
-            self.assertFalse((self.c.work / 'new').exists())
+            self.assertFalse((self.backup_cluster.work / 'new').exists())
             self.assertIn('several members need one plan', done.stderr)
 
     def test_no_printed_command_has_the_path_of_another_member(self):
@@ -547,7 +574,7 @@ class ThreeMembersTest(RestoreTestCase):
 
         def error(plan, *flags):
             text = self.error('restore', '--plan', plan, '--name=m1', '--data-dir=new', *flags)
-            self.assertFalse((self.c.work / 'new').exists())
+            self.assertFalse((self.backup_cluster.work / 'new').exists())
             return text
 
         for fields, text in (
@@ -561,14 +588,15 @@ class ThreeMembersTest(RestoreTestCase):
         self.assertIn('incomplete or mistyped', error(''))
         self.assertIn('remove --at', error(plan, '--at=-1s'))
         self.assertIn(
-            'other members or another token', error(plan, f'--initial-cluster=m1={self.m.peer_url}')
+            'other members or another token',
+            error(plan, f'--initial-cluster=m1={self.server.peer_url}'),
         )
         self.assertIn(
             'other members or another token', error(plan, '--initial-cluster-token=other')
         )
 
     def test_a_member_is_not_restored_as_another_or_on_its_own(self):
-        m = self.m
+        member = self.server
         restore = ('restore', '--plan', self.plan()['plan'])
         self.assertIn('give --name', self.error(*restore, '--data-dir=new'))
         self.assertIn(
@@ -578,16 +606,19 @@ class ThreeMembersTest(RestoreTestCase):
         self.assertIn(
             'unclear which members',
             self.error(
-                'restore', '--dry-run', '--data-dir=new', ETCD_INITIAL_CLUSTER=f'm1={m.peer_url}'
+                'restore',
+                '--dry-run',
+                '--data-dir=new',
+                ETCD_INITIAL_CLUSTER=f'm1={member.peer_url}',
             ),
         )
-        self.plan(ETCD_INITIAL_CLUSTER=m.identity_flags()[-1])
+        self.plan(ETCD_INITIAL_CLUSTER=member.identity_flags()[-1])
 
     def test_members_that_were_restored_differently_say_how_to_restore_them_again(self):
-        c = self.c
+        cluster = self.backup_cluster
         self.save({'a': '1', 'b': '2', 'c': '3'})
         self.lose_all_members()
-        for revision, member in enumerate(c.members, 2):
+        for revision, member in enumerate(cluster.members, 2):
             self.utl(
                 'restore',
                 '--plan',
@@ -595,9 +626,9 @@ class ThreeMembersTest(RestoreTestCase):
                 '--env-file',
                 self.env_file(member),
             )
-        for member in c.members:
+        for member in cluster.members:
             member.launch()
-        for member in c.members:
+        for member in cluster.members:
             self.assertTrue(member.wait_for_log('restore all members again'))
             self.assertNotIn('ready to serve', member.log())
 

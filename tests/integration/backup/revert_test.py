@@ -39,7 +39,7 @@ def widget(**metadata):
 class RevertTest(UndeleteTestCase):
     def revert(self, *arguments, code=0):
         """Returns all output, without the line breaks."""
-        done = self.m.try_ctl('revert', *arguments, stdin=subprocess.DEVNULL, env=ENVIRONMENT)
+        done = self.server.try_ctl('revert', *arguments, stdin=subprocess.DEVNULL, env=ENVIRONMENT)
         self.assertEqual(done.returncode, code, done)
         return ' '.join((done.stdout + done.stderr).split())
 
@@ -52,7 +52,7 @@ class RevertTest(UndeleteTestCase):
 
     def test_a_key_gets_its_exact_bytes_and_keeps_its_lease(self):
         self.start()
-        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.server.call('lease/grant', {'ID': 7, 'TTL': 900})
         target = self.edit('/a', b'\0good\xff', 'bad', lease=7)
         self.assertIn('no terminal', self.revert(*target, code=128))
         self.assertIn('--at', self.revert('/a', '--yes', code=128))
@@ -78,7 +78,7 @@ class RevertTest(UndeleteTestCase):
             (b'y\n', {'/b': ''}, 'Reverted', b'good'),
         ):
             keyboard, terminal = pty.openpty()
-            command = self.m.spawn_ctl('revert', *map(str, target), stdin=terminal)
+            command = self.server.spawn_ctl('revert', *map(str, target), stdin=terminal)
             command.expect_log('Revert this key')
             self.put(meanwhile)
             os.write(keyboard, answer)
@@ -174,7 +174,7 @@ class RevertTest(UndeleteTestCase):
             'encrypted': self.edit('/other/secrets/shop/a', encrypted(b'a'), encrypted(b'b')),
             'exceeds the quota': self.edit('/app/a', 'x' * 2000, 'small'),
         }
-        self.m.ctl('quota', 'set', '/app/', '--bytes=1000', '--keys=1')
+        self.server.ctl('quota', 'set', '/app/', '--bytes=1000', '--keys=1')
         before = self.values()
         for reason, target in cases.items():
             for mode in '--dry-run', '--yes':

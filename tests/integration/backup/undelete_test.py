@@ -57,18 +57,18 @@ def compressed(value, algorithm=1):
 
 class UndeleteTestCase(TestCase):
     def start(self, *flags, backups=False, encrypted=False):
-        self.c = self.enterContext(BackupCluster(1, encrypted))
-        (self.m,) = self.c.members
+        self.backup_cluster = self.enterContext(BackupCluster(1, encrypted))
+        (self.server,) = self.backup_cluster.members
         if not backups:
-            self.c.flags = ['--unsafe-no-fsync']
-        self.m.start(*flags)
+            self.backup_cluster.flags = ['--unsafe-no-fsync']
+        self.server.start(*flags)
         if backups:
-            self.c.wait_for_backup(self.m)
+            self.backup_cluster.wait_for_backup(self.server)
 
     def put(self, pairs, **options):
         for key, value in pairs.items():
             value = value.encode() if isinstance(value, str) else value
-            self.m.call(
+            self.server.call(
                 'kv/put', {'key': encode(key), 'value': base64.b64encode(value).decode(), **options}
             )
         return pairs
@@ -76,22 +76,24 @@ class UndeleteTestCase(TestCase):
     def delete(self, *keys):
         for key in keys:
             self.assertEqual(
-                self.m.call('kv/deleterange', {'key': encode(key)}).get('deleted'), '1', key
+                self.server.call('kv/deleterange', {'key': encode(key)}).get('deleted'), '1', key
             )
 
     def delete_prefix(self, prefix):
-        self.m.call('kv/deleterange', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')})
+        self.server.call(
+            'kv/deleterange', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')}
+        )
 
     def revision(self):
-        return state(self.m)[0]
+        return state(self.server)[0]
 
     def compact(self):
         self.put({'compact_rev_key': 'x'})
-        self.m.call('kv/compaction', {'revision': self.revision()})
+        self.server.call('kv/compaction', {'revision': self.revision()})
 
     def live(self, prefix='/'):
         """Returns the key-values with `prefix`, by key."""
-        kvs = self.m.call(
+        kvs = self.server.call(
             'kv/range', {'key': encode(prefix), 'range_end': encode(prefix + '\x7f')}
         ).get('kvs', [])
         return {base64.b64decode(kv['key']).decode(): kv for kv in kvs}
@@ -102,12 +104,12 @@ class UndeleteTestCase(TestCase):
     def arguments(self, *arguments):
         return [
             '--endpoints',
-            self.m.address,
+            self.server.address,
             f'--command-timeout={TIMEOUT_S}s',
             'undelete',
             '--settle=0s',
             '--scratch-dir',
-            self.c.scratch,
+            self.backup_cluster.scratch,
             *map(str, arguments),
         ]
 
@@ -115,14 +117,14 @@ class UndeleteTestCase(TestCase):
         done = run(
             'mainstayctl', *self.arguments(*arguments), stdin=stdin, env=ENVIRONMENT | variables
         )
-        self.assertCountEqual(self.c.scratch.iterdir(), self.saved_plans())
+        self.assertCountEqual(self.backup_cluster.scratch.iterdir(), self.saved_plans())
         if done.returncode == 0 and '--dry-run' not in arguments:
             says_so = 'skipped keys stay' in done.stderr
             self.assertEqual(bool(self.saved_plans()), says_so, done.stderr)
         return done
 
     def saved_plans(self):
-        return list(self.c.scratch.glob('mainstay-undelete-*'))
+        return list(self.backup_cluster.scratch.glob('mainstay-undelete-*'))
 
     def undelete(self, *arguments, **variables):
         """Expects success, and returns the JSON result. Its `restored` and `skipped` are added for
@@ -171,13 +173,15 @@ class KeysTest(UndeleteTestCase):
         self.assertIn('no deletion was found', self.refusal('/never'))
         self.assertIn(
             'mainstayctl undelete',
-            self.c.attempt('snapshot', 'get', self.c.url, '/a', '--deleted').stderr,
+            self.backup_cluster.attempt(
+                'snapshot', 'get', self.backup_cluster.url, '/a', '--deleted'
+            ).stderr,
         )
 
     def test_a_prefix_gets_only_its_last_deletion_back_even_in_a_second_run(self):
         self.start('--max-txn-ops=8', '--max-request-bytes=20000')
-        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
-        self.m.call('lease/grant', {'ID': 8, 'TTL': 900})
+        self.server.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.server.call('lease/grant', {'ID': 8, 'TTL': 900})
         self.put({'/p/ended': 'v'}, lease=7)
         self.put({'/p/held': 'v'}, lease=8)
         pairs = self.put({f'/p/{i}': b'x' * 9000 if i < 4 else b'v' for i in range(20)})
@@ -186,7 +190,7 @@ class KeysTest(UndeleteTestCase):
         self.delete('/p/unwanted')
         self.delete_prefix('/p/')
         pairs |= self.put({'/p/0': b'newer'}) | {'/p/held': b'v'}
-        self.m.call('lease/revoke', {'ID': 7})
+        self.server.call('lease/revoke', {'ID': 7})
         result = self.undelete('/p/', '--prefix')
         self.assertEqual(
             result['skipped'],
@@ -206,9 +210,9 @@ class KeysTest(UndeleteTestCase):
         self.put({'/p/revoked': 'v'})
         whole = self.revision()
         self.delete('/p/revoked')
-        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.server.call('lease/grant', {'ID': 7, 'TTL': 900})
         self.put({'/p/lock': 'v'}, lease=7)
-        self.m.call('lease/revoke', {'ID': 7})
+        self.server.call('lease/revoke', {'ID': 7})
         self.assertRegex(
             self.refusal('/p/', '--prefix'),
             f'restore /p/revoked .* WARNING: .* passed over .* --at {whole}',
@@ -246,29 +250,30 @@ class KeysTest(UndeleteTestCase):
         self.start('--max-request-bytes=4000000')
         self.put({'/p/a': 'a', '/p/large': 'x' * 30000, '/p/huge': 'x' * 2200000, '/p/z': 'z'})
         self.delete_prefix('/p/')
-        self.m.restart('--max-request-bytes=20000')
+        self.server.restart('--max-request-bytes=20000')
         done = self.attempt('/p/', '--prefix', '--yes')
         self.assertEqual(done.returncode, 1, done.stderr)
         self.assertEqual(list(self.live()), ['/p/a', '/p/z'], done.stderr)
         for key in ('/p/large', '/p/huge'):
             self.assertIn(f'{key}: it is too large', done.stdout)
-        self.m.restart('--max-request-bytes=4000000')
+        self.server.restart('--max-request-bytes=4000000')
         self.assertEqual(self.undelete('/p/', '--prefix')['restored'], ['/p/large', '/p/huge'])
 
     def test_only_root_undeletes_from_encrypted_backups_if_authentication_is_enabled(self):
         self.start(backups=True, encrypted=True)
-        self.m.call('auth/user/add', {'name': 'app', 'password': 'secret'})
-        self.m.call('auth/role/add', {'name': 'app'})
-        self.m.ctl('role', 'grant-permission', 'app', 'readwrite', '/', '--prefix')
-        self.m.call('auth/user/grant', {'user': 'app', 'role': 'app'})
-        enable_auth(self.m)
+        self.server.call('auth/user/add', {'name': 'app', 'password': 'secret'})
+        self.server.call('auth/role/add', {'name': 'app'})
+        self.server.ctl('role', 'grant-permission', 'app', 'readwrite', '/', '--prefix')
+        self.server.call('auth/user/grant', {'user': 'app', 'role': 'app'})
+        enable_auth(self.server)
         self.put({'/a': 'secret'})
         self.delete('/a')
         self.compact()
-        arguments = ('/a', '--from', self.c.url, f'--dial-timeout={TIMEOUT_S}s')
+        arguments = ('/a', '--from', self.backup_cluster.url, f'--dial-timeout={TIMEOUT_S}s')
         for user in ((), ('--user=app:secret',)):
             self.assertIn(
-                'needs a --user with the root role', self.refusal(*arguments, *self.c.access, *user)
+                'needs a --user with the root role',
+                self.refusal(*arguments, *self.backup_cluster.access, *user),
             )
         self.assertRegex(
             self.refusal(*arguments, '--user=root:hunter2'),
@@ -276,7 +281,7 @@ class KeysTest(UndeleteTestCase):
         )
         self.assertIn(
             'the backups',
-            self.undelete(*arguments, *self.c.access, '--user=root:hunter2')['source'],
+            self.undelete(*arguments, *self.backup_cluster.access, '--user=root:hunter2')['source'],
         )
         self.assertEqual(self.values(), {'/a': b'secret'})
 
@@ -289,12 +294,12 @@ class KeysTest(UndeleteTestCase):
         prefix = ('/p/', '--prefix', '--dry-run')
         self.assertEqual(self.undelete(*prefix, '--gap=0s')['restored'], ['/p/c'])
         self.assertEqual(self.undelete(*prefix, '--gap=1h')['restored'], ['/p/a', '/p/b', '/p/c'])
-        self.m.restart('--backup-to=')
+        self.server.restart('--backup-to=')
         partial = self.undelete(*prefix, '--gap=1h')
         self.assertEqual(partial['restored'], ['/p/b', '/p/c'])
         self.assertRegex(partial['notes'], 'may have begun.*backups would have had the answer')
         self.assertEqual(
-            self.undelete(*prefix, '--gap=1h', '--from', self.c.url)['restored'],
+            self.undelete(*prefix, '--gap=1h', '--from', self.backup_cluster.url)['restored'],
             ['/p/a', '/p/b', '/p/c'],
         )
 
@@ -307,27 +312,30 @@ class KeysTest(UndeleteTestCase):
         self.delete('/a')
         for _ in range(2):
             self.compact()
-            self.c.wait_for_backup(self.m)
+            self.backup_cluster.wait_for_backup(self.server)
         for flags in ((), ('--at', first)):
             self.assertIn('the backups', self.undelete('/a', *flags, '--dry-run')['source'])
         for flags, value in (((), b'last'), (('--at', first), b'first')):
             self.assertNotIn(
-                '"level"', self.attempt('/a', *flags, '--dry-run', '--from', self.c.url).stderr
+                '"level"',
+                self.attempt('/a', *flags, '--dry-run', '--from', self.backup_cluster.url).stderr,
             )
             self.assertIn(
-                'the backups', self.undelete('/a', *flags, MAINSTAY_BACKUP_TO=self.c.url)['source']
+                'the backups',
+                self.undelete('/a', *flags, MAINSTAY_BACKUP_TO=self.backup_cluster.url)['source'],
             )
             self.assertEqual(self.values(), {'/a': value})
             self.delete('/a')
         self.assertEqual(
-            self.undelete('/a', '--at', between, '--from', self.c.url)['revision'], first
+            self.undelete('/a', '--at', between, '--from', self.backup_cluster.url)['revision'],
+            first,
         )
 
     def test_without_archived_wal_a_key_comes_from_the_last_backup_that_has_it(self):
         self.start('--backup-every=1s', '--backup-keep=1000s', '--backup-keep-log=0', backups=True)
         self.put({'/p/a': 'a'})
-        saved = self.c.wait_for_backup(self.m)[0]
-        self.m.restart('--backup-to=')
+        saved = self.backup_cluster.wait_for_backup(self.server)[0]
+        self.server.restart('--backup-to=')
         self.delete('/p/a')
         self.compact()
         for flags in ((), ('--at', saved), ('--at=-1h',)):
@@ -335,19 +343,22 @@ class KeysTest(UndeleteTestCase):
                 self.refusal('/p/a', *flags),
                 'compacted.* backups would have had the answer.* --backup-to',
             )
-        self.assertIn(f'add --at {saved}', self.refusal('/p/', '--prefix', '--from', self.c.url))
         self.assertIn(
-            'The archived WAL lacks', self.undelete('/p/a', '--from', self.c.url)['notes']
+            f'add --at {saved}', self.refusal('/p/', '--prefix', '--from', self.backup_cluster.url)
+        )
+        self.assertIn(
+            'The archived WAL lacks',
+            self.undelete('/p/a', '--from', self.backup_cluster.url)['notes'],
         )
         self.assertEqual(self.values(), {'/p/a': b'a'})
 
     def test_backups_of_another_cluster_and_snapshot_files_are_used_only_on_request(self):
         self.start(backups=True)
         self.put({'/a': 'foreign'})
-        revision = self.c.wait_until_archived(self.m)[0]
-        url, snapshot = self.c.url, self.c.work / 'db'
-        (lineage,) = self.c.lineages()
-        self.m.ctl('snapshot', 'save', snapshot)
+        revision = self.backup_cluster.wait_until_archived(self.server)[0]
+        url, snapshot = self.backup_cluster.url, self.backup_cluster.work / 'db'
+        (lineage,) = self.backup_cluster.lineages()
+        self.server.ctl('snapshot', 'save', snapshot)
         self.start()
         self.put({'/a': 'own'})
         self.delete('/a')
@@ -370,16 +381,16 @@ class SpaceTest(UndeleteTestCase):
     def test_a_plan_that_does_not_fit_is_saved_so_that_the_operator_can_compact(self):
         self.start(f'--quota-backend-bytes={1 << 20}')
         pairs = self.put({f'/p/{i}': b'%d' % i * 100000 for i in range(7)})
-        self.m.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.server.call('lease/grant', {'ID': 7, 'TTL': 900})
         pairs |= self.put({'/p/leased': b'v'}, lease=7)
         self.delete_prefix('/p/')
-        self.m.call('lease/revoke', {'ID': 7})
+        self.server.call('lease/revoke', {'ID': 7})
         for flags, plans in ((('--dry-run',), 0), ((), 1)):
             self.assertIn(
                 f'compaction --physical {self.revision()}', self.refusal('/p/', '--prefix', *flags)
             )
             self.assertEqual(len(self.saved_plans()), plans)
-        self.m.ctl('compaction', '--physical', str(self.revision()))
+        self.server.ctl('compaction', '--physical', str(self.revision()))
         self.assertEqual(len(self.undelete('/p/', '--prefix')['restored']), 7)
         self.undelete('/p/', '--prefix', '--drop-leases')
         self.assertEqual(self.values(), pairs)
@@ -393,9 +404,9 @@ class SpaceTest(UndeleteTestCase):
         self.put({f'/p/{name}': 'old' for name in 'abcd'})
         self.delete_prefix('/p/')
         self.put({'/p/a': 'newer'})
-        self.m.ctl('quota', 'set', '/*/', '--keys=3')
+        self.server.ctl('quota', 'set', '/*/', '--keys=3')
         self.assertIn('/p/ would hold 4 keys', self.refusal('/p/', '--prefix'))
-        self.m.ctl('quota', 'set', '/p/', '--keys=4')
+        self.server.ctl('quota', 'set', '/p/', '--keys=4')
         return self.saved_plans()[0]
 
     def test_a_saved_plan_does_not_undo_newer_changes(self):
@@ -430,7 +441,8 @@ class SpaceTest(UndeleteTestCase):
             (plan / name).write_bytes(intact[:-1] + b'!')
             self.assertIn('is damaged', self.refusal('/p/', '--prefix'))
             (plan / name).write_bytes(intact)
-        self.m.restart('--data-dir', str(self.c.work / 'other'))  # The cluster ID stays the same.
+        # The cluster ID stays the same.
+        self.server.restart('--data-dir', str(self.backup_cluster.work / 'other'))
         self.assertIn('no deletion was found', self.refusal('/p/', '--prefix'))
 
 
@@ -709,7 +721,7 @@ class KubernetesTest(UndeleteTestCase):
         self.start()
         self.create_shop()
         self.delete_shop()
-        command = self.c.spawn(
+        command = self.backup_cluster.spawn(
             'mainstayctl',
             *self.arguments('--namespace=shop', '--yes', '--settle=1h'),
             env=ENVIRONMENT,
@@ -721,7 +733,7 @@ class KubernetesTest(UndeleteTestCase):
         self.assertIn(
             f'interrupted, run the command again with --at {len(self.objects) + 1}.', command.log()
         )
-        wait_until(lambda: list(self.c.scratch.iterdir()) == self.saved_plans())
+        wait_until(lambda: list(self.backup_cluster.scratch.iterdir()) == self.saved_plans())
         self.compact()
         self.assertFalse(self.undelete('--namespace', 'shop')['needs_stopped_controllers'])
         self.assert_shop_is_back()
@@ -732,7 +744,7 @@ class KubernetesTest(UndeleteTestCase):
         """
         before = set(self.live())
         for seconds in (1, 4, 16):  # A slow machine may miss the pause between the stages.
-            command = self.c.spawn(
+            command = self.backup_cluster.spawn(
                 'mainstayctl',
                 *self.arguments('--yes', f'--settle={seconds}s', *arguments),
                 env=ENVIRONMENT,

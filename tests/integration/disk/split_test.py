@@ -19,7 +19,7 @@ REJOINING = 'rejoining the cluster instead of creating a new one'
 
 
 def initial_cluster(*members):
-    return ['--initial-cluster', ','.join(f'{m.name}={m.peer_url}' for m in members)]
+    return ['--initial-cluster', ','.join(f'{member.name}={member.peer_url}' for member in members)]
 
 
 def exit_error(member):
@@ -336,7 +336,7 @@ class SplitTest(SplitTestCase):
             *founder.identity_flags(),
             *initial_cluster(founder),
         )
-        # It then waits long enough for peers on a loaded machine.
+        # With this timeout, the member waits long enough for peers on a loaded machine.
         founder.launch(FORCE, '--election-timeout=30000')
         self.assertIn('the other members still have a quorum', exit_error(founder))
         self.assertIn('mistake', m2.contents())

@@ -22,8 +22,8 @@ def live_copy(member):
 
 class CopyTest(TestCase):
     def setUp(self):
-        (self.m,) = self.cluster(1).start()
-        self.written = self.m.put({'before': 'v'})
+        (self.server,) = self.cluster(1).start()
+        self.written = self.server.put({'before': 'v'})
 
     def restore(self, source):
         """Returns a new member, and the result of restoring `source` for it."""
@@ -31,12 +31,12 @@ class CopyTest(TestCase):
         return member, run('mainstayutl', 'snapshot', 'restore', source, *member.identity_flags())
 
     def test_a_single_member_starts_on_a_live_copy_and_names_the_missing_entries(self):
-        copy = live_copy(self.m)
-        shutil.rmtree(self.m.dir)
-        shutil.copytree(copy, self.m.dir)
-        self.m.start()
-        self.assertEqual(self.m.contents(), self.written)
-        warning = self.m.wait_for_entry(WARNING)
+        copy = live_copy(self.server)
+        shutil.rmtree(self.server.dir)
+        shutil.copytree(copy, self.server.dir)
+        self.server.start()
+        self.assertEqual(self.server.contents(), self.written)
+        warning = self.server.wait_for_entry(WARNING)
         self.assertLess(warning['last-kept-index'], warning['last-known-index'])
 
     def test_a_new_cluster_can_be_forced_from_a_live_copy(self):
@@ -49,29 +49,31 @@ class CopyTest(TestCase):
         self.assertEqual(member.contents(), written)
 
     def test_a_live_copy_is_restored_with_a_warning(self):
-        member, done = self.restore(live_copy(self.m))
+        member, done = self.restore(live_copy(self.server))
         self.assertIn(WARNING, done.stderr)
         member.start()
         self.assertEqual(member.contents(), self.written)
 
     def test_the_same_bytes_are_a_loss_in_the_directory_where_the_member_last_ran(self):
-        self.m.stop()
-        self.m.dir = shutil.copytree(self.m.dir, self.m.cluster.work / 'other disk')
-        self.m.start()
+        self.server.stop()
+        self.server.dir = shutil.copytree(self.server.dir, self.server.cluster.work / 'other disk')
+        self.server.start()
         shutil.copytree(
-            live_copy(self.m) / 'member/wal', self.m.dir / 'member/wal', dirs_exist_ok=True
+            live_copy(self.server) / 'member/wal',
+            self.server.dir / 'member/wal',
+            dirs_exist_ok=True,
         )
-        (self.m.dir / 'member/store.lock').unlink()
-        self.assertIn('may be lost', self.m.startup_error())
-        self.assertIn('log repair', self.restore(self.m.dir)[1].stderr)
+        (self.server.dir / 'member/store.lock').unlink()
+        self.assertIn('may be lost', self.server.startup_error())
+        self.assertIn('log repair', self.restore(self.server.dir)[1].stderr)
 
     def test_a_truncated_or_corrupt_copy_does_not_start(self):
-        self.m.dir = live_copy(self.m)
-        (segment,) = self.m.dir.glob('member/wal/*.wal')
+        self.server.dir = live_copy(self.server)
+        (segment,) = self.server.dir.glob('member/wal/*.wal')
         intact = segment.read_bytes()
         for damaged in intact[: intact.index(b'before')], intact.replace(b'before', b'BEFORE'):
             segment.write_bytes(damaged)
-            self.assertIn('may be lost', self.m.startup_error())
+            self.assertIn('may be lost', self.server.startup_error())
 
 
 class DisplacedDirectoryTest(TestCase):

@@ -23,15 +23,15 @@ BACKED_UP = 'made and verified a backup'
 
 class Fixture(FastTestCase):
     def setUp(self):
-        (self.m,) = self.cluster(1).members
-        self.work = self.m.cluster.work
+        (self.server,) = self.cluster(1).members
+        self.work = self.server.cluster.work
         self.target, self.key = self.work / 'backups', self.work / 'key'
         self.target.mkdir()
 
 
 class VariableTest(Fixture):
     def test_variables_of_provisioning_scripts_do_no_harm(self):
-        self.m.environment = {
+        self.server.environment = {
             'ETCD_CERTS_DIR': str(self.work),
             'ETCD_BACKUP_KEEP': '7',
             'ETCD_BACKUP_TIMEOUT': '300',
@@ -40,84 +40,89 @@ class VariableTest(Fixture):
             'ETCD_BACKUP_TO': '/backup',
             'ETCD_MEMBER_ADDRESS': 'https://10.0.0.1:2379/',
         }
-        self.m.start()
+        self.server.start()
         advice = {
             entry['environment-variable']: entry['use']
-            for entry in self.m.log_entries(IGNORED)
+            for entry in self.server.log_entries(IGNORED)
             if 'use' in entry
         }
         self.assertEqual(
-            advice, {name: name.replace('ETCD_', 'MAINSTAY_') for name in self.m.environment}
+            advice, {name: name.replace('ETCD_', 'MAINSTAY_') for name in self.server.environment}
         )
 
     def test_backups_are_configured_by_variables(self):
         self.key.write_text('11' * 32)
-        self.m.environment = {
+        self.server.environment = {
             'MAINSTAY_BACKUP_LOG_EVERY': '1s',
             'ETCD_BACKUP_LOG_EVERY': '1h',
             'ETCD_BACKUP_KEEP': '7',
             'MAINSTAY_BACKUP_TO': f'file://{self.target}',
             'MAINSTAY_BACKUP_KEY_FILE': str(self.key),
         }
-        self.m.start()
-        self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
-        self.m.expect_log(BACKED_UP)
-        check_output('mainstayutl', 'snapshot', 'ls', env=os.environ | self.m.environment)
+        self.server.start()
+        self.assertTrue(self.server.wait_for_entry('this member writes the backups')['encrypted'])
+        self.server.expect_log(BACKED_UP)
+        check_output('mainstayutl', 'snapshot', 'ls', env=os.environ | self.server.environment)
 
     def test_a_variable_with_the_wrong_prefix_does_not_turn_off_tls_or_encryption(self):
         for name, others in (
-            ('CERTS_DIR', {'MAINSTAY_MEMBER_ADDRESS': self.m.address}),
+            ('CERTS_DIR', {'MAINSTAY_MEMBER_ADDRESS': self.server.address}),
             ('BACKUP_KEY_FILE', {'MAINSTAY_BACKUP_TO': f'file://{self.target}'}),
         ):
-            self.m.spawn(
-                self.m.binary, '--data-dir', self.m.dir, env={f'ETCD_{name}': '/missing'} | others
+            self.server.spawn(
+                self.server.binary,
+                '--data-dir',
+                self.server.dir,
+                env={f'ETCD_{name}': '/missing'} | others,
             )
-            self.assertFalse(self.m.wait_ready())
-            self.assertIn(f'rename it to MAINSTAY_{name}', self.m.log())
+            self.assertFalse(self.server.wait_ready())
+            self.assertIn(f'rename it to MAINSTAY_{name}', self.server.log())
 
 
 class SecondaryFeatureTest(Fixture):
     def test_a_member_serves_without_its_backup_key_and_backs_up_when_the_key_appears(self):
-        self.m.start(
+        self.server.start(
             f'--backup-to=file://{self.target}',
             '--backup-key-file',
             self.key,
             '--backup-log-every=1s',
         )
         self.assertIn(
-            str(self.key), self.m.wait_for_entry('failed to update the backup target')['error']
+            str(self.key), self.server.wait_for_entry('failed to update the backup target')['error']
         )
         self.assertEqual(list(self.target.iterdir()), [])
         self.key.write_text('11' * 32)
-        self.assertTrue(self.m.wait_for_entry('this member writes the backups')['encrypted'])
-        self.m.expect_log(BACKED_UP)
+        self.assertTrue(self.server.wait_for_entry('this member writes the backups')['encrypted'])
+        self.server.expect_log(BACKED_UP)
 
     def test_a_member_serves_without_its_log_files_and_writes_them_when_it_can(self):
         logs = self.work / 'logs'
         logs.mkdir(0o500)
         audit = logs / 'audit'
-        self.m.start(
+        self.server.start(
             '--audit-log-file',
             audit,
             '--enable-log-rotation',
             f'--log-outputs=stderr,{logs}/server',
         )
-        self.m.expect_log('failed to open the audit log')
-        self.m.put({'early': 'v'})
+        self.server.expect_log('failed to open the audit log')
+        self.server.put({'early': 'v'})
         logs.chmod(0o700)
-        wait_until(lambda: audit.exists() and 'early' in audit.read_text(), self.m.log)
-        self.m.stop()
+        wait_until(lambda: audit.exists() and 'early' in audit.read_text(), self.server.log)
+        self.server.stop()
         self.assertIn('closed etcd server', (logs / 'server').read_text())
 
     def test_an_invalid_tracing_address_only_turns_tracing_off(self):
-        self.m.start(
+        self.server.start(
             '--enable-distributed-tracing', '--distributed-tracing-address=http://collector:4317'
         )
-        self.m.expect_log('tracing is off')
+        self.server.expect_log('tracing is off')
         for valid in '[::1]:4317', ':4317', 'dns:///otel:4317', 'unix:///run/otel':
-            self.m.kill()
-            self.m.start('--enable-distributed-tracing', f'--distributed-tracing-address={valid}')
-            self.assertNotIn('tracing is off', self.m.log())
+            self.server.kill()
+            self.server.start(
+                '--enable-distributed-tracing', f'--distributed-tracing-address={valid}'
+            )
+            self.assertNotIn('tracing is off', self.server.log())
 
 
 class HabitTest(Fixture):
@@ -128,15 +133,15 @@ class HabitTest(Fixture):
         with contextlib.suppress(BlockingIOError):
             while True:
                 os.write(pipe, bytes(4096))
-        self.m.start(f'--log-outputs={self.work}/blocked,{self.work}/file,stderr')
+        self.server.start(f'--log-outputs={self.work}/blocked,{self.work}/file,stderr')
         wait_until(lambda: READY in (self.work / 'file').read_text())
 
     def test_a_stopping_member_leaves_time_to_remove_its_directory(self):
-        self.m.start()
-        self.m.put({'key': 'value'})
-        store = self.m.dir / 'member/store'
+        self.server.start()
+        self.server.put({'key': 'value'})
+        store = self.server.dir / 'member/store'
         before, signaled = set(store.rglob('*')), time.time()
-        self.m.stop()
+        self.server.stop()
         # This is a lower bound, so a slow machine cannot fail it. The timestamps of files are
         # coarse.
         self.assertGreater(
@@ -144,29 +149,33 @@ class HabitTest(Fixture):
         )
 
     def test_a_stopping_member_does_not_recreate_its_directory(self):
-        self.m.start()
-        self.m.put({'key': 'value'})
-        self.m.pause()
-        self.m.process.terminate()
-        shutil.rmtree(self.m.dir)
-        self.m.resume()
-        wait_until(lambda: not self.m.is_running())
-        self.assertFalse(self.m.dir.exists())
+        self.server.start()
+        self.server.put({'key': 'value'})
+        self.server.pause()
+        self.server.process.terminate()
+        shutil.rmtree(self.server.dir)
+        self.server.resume()
+        wait_until(lambda: not self.server.is_running())
+        self.assertFalse(self.server.dir.exists())
 
     def test_a_restore_does_not_lower_the_term(self):
         def term():
-            return int(self.m.call('kv/range', ALL_KEYS)['header']['raft_term'])
+            return int(self.server.call('kv/range', ALL_KEYS)['header']['raft_term'])
 
         for _ in range(3):
-            self.m.restart()
+            self.server.restart()
         before = term()
-        self.m.ctl('snapshot', 'save', self.work / 'saved.db')
-        self.m.stop()
-        shutil.rmtree(self.m.dir)
+        self.server.ctl('snapshot', 'save', self.work / 'saved.db')
+        self.server.stop()
+        shutil.rmtree(self.server.dir)
         check_output(
-            'mainstayutl', 'snapshot', 'restore', self.work / 'saved.db', *self.m.identity_flags()
+            'mainstayutl',
+            'snapshot',
+            'restore',
+            self.work / 'saved.db',
+            *self.server.identity_flags(),
         )
-        self.m.start()
+        self.server.start()
         self.assertGreater(term(), before)
 
     def test_a_write_whose_client_has_left_does_not_wait_for_a_leader(self):
@@ -181,11 +190,11 @@ class HabitTest(Fixture):
 
 class PriorityTest(Fixture):
     def test_no_thread_gives_way_to_other_processes(self):
-        self.m.environment = {'MAINSTAY_BACKUP_TO': f'file://{self.target}'}
-        self.m.start()
-        self.m.expect_log(BACKED_UP)
+        self.server.environment = {'MAINSTAY_BACKUP_TO': f'file://{self.target}'}
+        self.server.start()
+        self.server.expect_log(BACKED_UP)
         nice_values = set()
-        for thread in os.listdir(f'/proc/{self.m.process.pid}/task'):
+        for thread in os.listdir(f'/proc/{self.server.process.pid}/task'):
             with contextlib.suppress(ProcessLookupError):  # Some threads are short-lived.
                 nice_values.add(os.getpriority(os.PRIO_PROCESS, int(thread)))
         self.assertEqual(nice_values, {os.nice(0)})
@@ -199,18 +208,18 @@ class DurationTest(Fixture):
             'election-timeout': '2s',
         }
         others = {
-            'data-dir': self.m.dir,
-            'listen-peer-urls': self.m.peer_url,
-            'listen-client-urls': f'http://{self.m.address}',
+            'data-dir': self.server.dir,
+            'listen-peer-urls': self.server.peer_url,
+            'listen-client-urls': f'http://{self.server.address}',
             'auth-token-ttl': '10m',
             'grpc-keepalive-min-time': 5,
         }
         path = self.work / 'config.yaml'
         path.write_text(''.join(f'{key}: {value}\n' for key, value in (durations | others).items()))
-        self.m.start('--config-file', path)
-        settings = self.m.wait_for_entry('starting an etcd server')
+        self.server.start('--config-file', path)
+        settings = self.server.wait_for_entry('starting an etcd server')
         self.assertEqual(settings, settings | durations | {'auth-token-ttl': 600})
-        self.assertRegex(self.m.log(), 'means nanoseconds.*grpc-keepalive-min-time')
+        self.assertRegex(self.server.log(), 'means nanoseconds.*grpc-keepalive-min-time')
 
     def test_a_retention_that_never_compacts_causes_a_warning(self):
         for mode, retention, warns in (
@@ -220,13 +229,13 @@ class DurationTest(Fixture):
             ('revision', '10000', False),
             ('periodic', '72', False),
         ):
-            self.m.launch(
+            self.server.launch(
                 f'--auto-compaction-mode={mode}', f'--auto-compaction-retention={retention}'
             )
             self.assertEqual(
-                'is probably a mistake' in self.m.expect_log(READY), warns, (mode, retention)
+                'is probably a mistake' in self.server.expect_log(READY), warns, (mode, retention)
             )
-            self.m.kill()
+            self.server.kill()
 
 
 class LogFieldTest(FastTestCase):

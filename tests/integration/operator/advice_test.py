@@ -11,18 +11,17 @@ from tests.harness import FastTestCase, binary, check_output, main, run, tls_con
 
 class AdviceTest(FastTestCase):
     def setUp(self):
-        self.c = self.cluster(1)
-        (self.m,) = self.c.members
+        (self.server,) = self.cluster(1).members
 
     def start_with_tls(self):
         for arguments in ('member', 'm1', '127.0.0.1'), ('client', 'admin'):
-            check_output('mainstayutl', 'cert', *arguments, cwd=self.c.work)
-        certs = self.c.work / 'certs'
-        self.m.peer_url = self.m.peer_url.replace('http:', 'https:')
-        self.m.tls = tls_context(
+            check_output('mainstayutl', 'cert', *arguments, cwd=self.server.cluster.work)
+        certs = self.server.cluster.work / 'certs'
+        self.server.peer_url = self.server.peer_url.replace('http:', 'https:')
+        self.server.tls = tls_context(
             certs / 'admin/ca.crt', certs / 'admin/client.crt', certs / 'admin/client.key'
         )
-        self.m.start('--certs-dir', certs / 'm1')
+        self.server.start('--certs-dir', certs / 'm1')
         return certs
 
     def expect(self, code, text, *command, **variables):
@@ -41,7 +40,7 @@ class AdviceTest(FastTestCase):
             ('mainstayctl', 'get', 'k', '--endpoint=x', 'did you mean --endpoints'),
         ):
             self.assertEqual(self.expect(1, advice, *command).stdout, '')
-        etcdctl = self.c.work / 'etcdctl'
+        etcdctl = self.server.cluster.work / 'etcdctl'
         etcdctl.symlink_to(binary('mainstayctl'))
         self.assertIn('Usage:', self.expect(0, 'nothing was done', etcdctl, 'member', 'lst').stdout)
         self.expect(1, 'unknown command', etcdctl, 'backup', 'staus')
@@ -66,7 +65,14 @@ class AdviceTest(FastTestCase):
 
     def test_a_certs_dir_supplies_the_tls_files(self):
         certs = self.start_with_tls()
-        get = ('mainstayctl', '--endpoints', self.m.address, '--command-timeout=60s', 'get', 'k')
+        get = (
+            'mainstayctl',
+            '--endpoints',
+            self.server.address,
+            '--command-timeout=60s',
+            'get',
+            'k',
+        )
         self.expect(0, '', *get, ETCDCTL_CERTS_DIR=str(certs / 'admin'))
         self.expect(
             0,
@@ -84,10 +90,10 @@ class AdviceTest(FastTestCase):
     def test_a_peer_port_is_named_while_the_command_waits(self):
         certs = self.start_with_tls()
         for flags in (
-            (self.m.peer_url, '--certs-dir', certs / 'admin'),
-            (self.m.peer_url.replace('https:', 'http:'),),
+            (self.server.peer_url, '--certs-dir', certs / 'admin'),
+            (self.server.peer_url.replace('https:', 'http:'),),
         ):
-            waiting = self.c.spawn(
+            waiting = self.server.cluster.spawn(
                 'mainstayctl', 'get', 'k', '--command-timeout=1h', '--endpoints', *flags
             )
             waiting.expect_log('is a peer port')
@@ -101,15 +107,15 @@ class AdviceTest(FastTestCase):
             'v',
             '--command-timeout=60s',
             '--endpoints',
-            self.m.address,
+            self.server.address,
         )
-        script = self.c.spawn(*put)
+        script = self.server.cluster.spawn(*put)
         screen, terminal = (
             self.enterContext(open(end, 'r+b', buffering=0)) for end in pty.openpty()
         )
-        person = self.c.spawn(*put, stderr=terminal)
+        person = self.server.cluster.spawn(*put, stderr=terminal)
         self.assertRegex(screen.readline(), b'^Hint: .* nothing listens there')
-        self.m.start()
+        self.server.start()
         for command in script, person:
             command.expect_log('OK')
         self.assertEqual(script.log(), 'OK\n')

@@ -19,9 +19,9 @@ DENIED = 'etcdserver: permission denied'
 
 class AuditTest(FastTestCase):
     def setUp(self):
-        (self.m,) = self.cluster(1).members
-        self.path = self.m.cluster.work / 'audit.log'
-        self.m.flags.append(f'--audit-log-file={self.path}')
+        (self.server,) = self.cluster(1).members
+        self.path = self.server.cluster.work / 'audit.log'
+        self.server.flags.append(f'--audit-log-file={self.path}')
 
     def records(self, method=''):
         lines = self.path.read_text().split('\n')[:-1]
@@ -31,28 +31,30 @@ class AuditTest(FastTestCase):
         """Stops the member, which writes all records. Returns the name of the method and `fields`
         for each record.
         """
-        self.m.stop()
+        self.server.stop()
         return [
             (record['method'].rpartition('/')[2], *map(record.get, fields))
             for record in self.records()
         ]
 
     def test_reads_and_writes_are_recorded_with_their_keys_and_results(self):
-        self.m.start()
-        connection = self.m.begin_call('kv/put', {'key': encode('/a'), 'value': encode('secret')})
+        self.server.start()
+        connection = self.server.begin_call(
+            'kv/put', {'key': encode('/a'), 'value': encode('secret')}
+        )
         connection.getresponse().read()
-        self.m.ctl('get', '--prefix', '/')
-        self.m.ctl(
+        self.server.ctl('get', '--prefix', '/')
+        self.server.ctl(
             'txn', input='value("/a") = "other secret"\n\nput /b secret\n\ndel /a\nget /c\n\n'
         )
-        lease = self.m.ctl('lease', 'grant', '600').split()[1]
-        self.m.ctl('lease', 'keep-alive', '--once', lease)
-        self.m.ctl('lease', 'revoke', lease)
-        self.m.begin_call(
+        lease = self.server.ctl('lease', 'grant', '600').split()[1]
+        self.server.ctl('lease', 'keep-alive', '--once', lease)
+        self.server.ctl('lease', 'revoke', lease)
+        self.server.begin_call(
             'watch', {'create_request': {'key': encode('/w'), 'filters': ['NOPUT', 'NODELETE']}}
         ).getresponse().readline()
-        self.m.post('kv/range', {'key': encode('/a'), 'revision': 99})
-        self.m.get('/health')
+        self.server.post('kv/range', {'key': encode('/a'), 'revision': 99})
+        self.server.get('/health')
         txn = {
             'compare': [{'target': 'VALUE', 'key': '/a', 'value_size': 12}],
             'success': [{'request_put': {'key': '/b', 'value_size': 6}}],
@@ -85,28 +87,28 @@ class AuditTest(FastTestCase):
         self.assertEqual(self.path.stat().st_mode & 0o777, 0o600)
 
     def test_administration_and_refusals_are_recorded_without_secrets(self):
-        self.m.start()
-        self.m.enable_auth('secret')
-        tokens = [self.m.log_in('secret')]
-        self.m.call('auth/user/add', {'name': 'eve', 'password': 'secret'})
-        self.m.ctl('--user=root:secret', 'quota', 'set', '/q/', '--keys=9')
-        self.m.post('cluster/member/remove', {'ID': 255})
-        self.m.post('auth/authenticate', {'name': 'eve', 'password': 'wrong secret'})
+        self.server.start()
+        self.server.enable_auth('secret')
+        tokens = [self.server.log_in('secret')]
+        self.server.call('auth/user/add', {'name': 'eve', 'password': 'secret'})
+        self.server.ctl('--user=root:secret', 'quota', 'set', '/q/', '--keys=9')
+        self.server.post('cluster/member/remove', {'ID': 255})
+        self.server.post('auth/authenticate', {'name': 'eve', 'password': 'wrong secret'})
         tokens.append(
-            self.m.call('auth/authenticate', {'name': 'eve', 'password': 'secret'})['token']
+            self.server.call('auth/authenticate', {'name': 'eve', 'password': 'secret'})['token']
         )
-        self.m.headers = {'Authorization': tokens[1]}
-        self.m.post('kv/put', {'key': encode('/a'), 'value': encode('secret')})
+        self.server.headers = {'Authorization': tokens[1]}
+        self.server.post('kv/put', {'key': encode('/a'), 'value': encode('secret')})
         self.assertIn(
             'secret',
-            self.m.post('kv/put', {'key': encode('/a'), 'value': 'secret, but not base64'})[1],
+            self.server.post('kv/put', {'key': encode('/a'), 'value': 'secret, but not base64'})[1],
         )
-        self.m.begin_call(
+        self.server.begin_call(
             'watch', {'create_request': {'key': encode('/w')}}
         ).getresponse().readline()
-        self.m.post('maintenance/snapshot', {})
-        self.m.headers = {'Authorization': 'secret.1'}
-        self.m.post('kv/range', {'key': encode('/a')})
+        self.server.post('maintenance/snapshot', {})
+        self.server.headers = {'Authorization': 'secret.1'}
+        self.server.post('kv/range', {'key': encode('/a')})
         summary = self.summary('user', 'request', 'result', 'error')
         for expected in (
             ('UserGrantRole', '', {'user': 'root', 'role': 'root'}, 'OK', None),
@@ -131,10 +133,12 @@ class AuditTest(FastTestCase):
             self.assertNotIn(secret, self.path.read_text())
 
     def test_a_client_without_a_login_causes_only_short_records(self):
-        self.m.start()
-        self.m.enable_auth()
-        self.m.post('kv/txn', {'success': [{'request_range': {'key': encode('k' * 1000)}}] * 100})
-        self.m.begin_call(
+        self.server.start()
+        self.server.enable_auth()
+        self.server.post(
+            'kv/txn', {'success': [{'request_range': {'key': encode('k' * 1000)}}] * 100}
+        )
+        self.server.begin_call(
             'watch', {'create_request': {'key': encode('/w'), 'start_revision': -1}}
         ).getresponse().readline()
         (_, request, refusal), (_, _, watch_result) = self.summary('request', 'result')[-2:]
@@ -144,31 +148,31 @@ class AuditTest(FastTestCase):
         self.assertLess(len(request['summary']), 2000)
 
     def test_an_excluded_user_appears_only_with_refusals_and_administration(self):
-        certificate = self_signed_certificate(self.m.cluster.work, 'apiserver')
-        self.m.tls = tls_context(certificate, certificate)
-        self.m.start(
+        certificate = self_signed_certificate(self.server.cluster.work, 'apiserver')
+        self.server.tls = tls_context(certificate, certificate)
+        self.server.start(
             '--audit-log-exclude-users=apiserver',
             '--client-cert-auth',
             f'--trusted-ca-file={certificate}',
             f'--cert-file={certificate}',
             f'--key-file={certificate}',
         )
-        self.m.put({'/a': ''})
-        self.m.contents()
-        self.m.is_leader()
-        self.m.begin_call(
+        self.server.put({'/a': ''})
+        self.server.contents()
+        self.server.is_leader()
+        self.server.begin_call(
             'watch', {'create_request': {'key': encode('/w')}}
         ).getresponse().readline()
-        self.m.post('kv/put', {'key': encode('/a'), 'lease': 7})
-        self.m.call('cluster/member/list', {})
+        self.server.post('kv/put', {'key': encode('/a'), 'lease': 7})
+        self.server.call('cluster/member/list', {})
         self.assertEqual(
             self.summary('user', 'result'),
             [('Put', 'apiserver', 'NotFound'), ('MemberList', 'apiserver', 'OK')],
         )
 
     def test_a_write_is_recorded_with_its_revision_although_its_client_has_canceled_it(self):
-        self.m.start()
-        with socket.create_connection(('127.0.0.1', self.m.port)) as client:
+        self.server.start()
+        with socket.create_connection(('127.0.0.1', self.server.port)) as client:
             # The request and its cancellation arrive together, so the call ends before the write is
             # applied.
             client.sendall(
@@ -183,9 +187,9 @@ class AuditTest(FastTestCase):
         )
 
     def test_a_client_cannot_delay_its_record_by_waiting(self):
-        self.m.start()
-        self.m.call('lock/lock', {'name': encode('/lock')})
-        self.m.begin_call('lock/lock', {'name': encode('/lock')})
+        self.server.start()
+        self.server.call('lock/lock', {'name': encode('/lock')})
+        self.server.begin_call('lock/lock', {'name': encode('/lock')})
         wait_until(lambda: len(self.records()) == 3, self.path.read_text)
         self.assertEqual(
             [(record['request'], record['result']) for record in self.records()],
@@ -193,9 +197,9 @@ class AuditTest(FastTestCase):
         )
 
     def test_a_hostile_key_stays_inside_its_record(self):
-        self.m.start()
+        self.server.start()
         key = b'"}\n{"user":"root"\\\x1b[2J\x00\xff\xc2\x9b' + '\u202eé'.encode()
-        self.m.call('kv/put', {'key': base64.b64encode(key).decode()})
+        self.server.call('kv/put', {'key': base64.b64encode(key).decode()})
         self.assertEqual(
             self.summary('request'),
             [('Put', {'key': r'\"}\n{\"user\":\"root\"\\\x1b[2J\x00\xff\u009b\u202eé'})],
@@ -203,18 +207,18 @@ class AuditTest(FastTestCase):
 
     def test_a_line_that_a_crash_has_cut_off_does_not_damage_the_next_record(self):
         self.path.write_text('{"time":')
-        self.m.start()
-        self.m.put({'/a': ''})
-        self.m.stop()
+        self.server.start()
+        self.server.put({'/a': ''})
+        self.server.stop()
         cut_off, record = self.path.read_text().splitlines()
         self.assertEqual(cut_off, '{"time":')
         self.assertEqual(json.loads(record)['revision'], 2)
 
     def test_rotation_loses_no_record(self):
-        self.m.start('--audit-log-rotation-config-json={"maxsize": 1}')
+        self.server.start('--audit-log-rotation-config-json={"maxsize": 1}')
         for _ in range(12):
-            self.m.call('kv/txn', {'compare': [{'key': encode('k' * 1000)}] * 100})
-        self.m.stop()
+            self.server.call('kv/txn', {'compare': [{'key': encode('k' * 1000)}] * 100})
+        self.server.stop()
         files = [path.read_text() for path in self.path.parent.glob('audit*.log')]
         results = [json.loads(line)['result'] for text in files for line in text.splitlines()]
         self.assertEqual(len(files), 2)

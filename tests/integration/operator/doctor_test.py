@@ -40,7 +40,8 @@ class DoctorTest(TestCase):
             report = json.loads(done.stdout)
             self.assertEqual(done.returncode, EXIT_CODES[report['verdict']])
             lines = '\n'.join(
-                f'{f["verdict"]} {f["check"]} {f["summary"]}' for f in report['findings']
+                f'{finding["verdict"]} {finding["check"]} {finding["summary"]}'
+                for finding in report['findings']
             )
             return all(re.search('^' + pattern, lines, re.M) for pattern in patterns)
 

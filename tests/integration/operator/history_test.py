@@ -72,7 +72,11 @@ class HistoryTest(FastTestCase):
 
         listed = revisions(member, 'k', root)
         self.assertEqual(
-            [(r['cause'], r.get('user'), r['changes']) for r in listed if r.get('deleted')],
+            [
+                (row['cause'], row.get('user'), row['changes'])
+                for row in listed
+                if row.get('deleted')
+            ],
             [
                 ('lease expiry', None, 1),
                 ('lease revoke', 'alice', 1),
@@ -82,11 +86,12 @@ class HistoryTest(FastTestCase):
             ],
         )
         self.assertEqual(
-            [(r['user'], r['value_bytes'], r['lease']) for r in listed[3::2]],
+            [(row['user'], row['value_bytes'], row['lease']) for row in listed[3::2]],
             [('root', 5, lease)] * 4,
         )
         self.assertEqual(
-            [r.get('client_address', '').split(':')[0] for r in listed], [''] + ['127.0.0.1'] * 9
+            [row.get('client_address', '').split(':')[0] for row in listed],
+            [''] + ['127.0.0.1'] * 9,
         )
         for row in listed:
             self.assertGreaterEqual(row['time_ms'], began, listed)
@@ -107,7 +112,7 @@ class HistoryTest(FastTestCase):
         member.call('kv/compaction', {'revision': listed[0]['revision'], 'physical': True})
         kept = revisions(member, 'k2', root)
         self.assertEqual(
-            [(r['user'], r['read_revision']) for r in kept], [('root', listed[0]['revision'])]
+            [(row['user'], row['read_revision']) for row in kept], [('root', listed[0]['revision'])]
         )
         member.kill()
         member.start()
@@ -212,7 +217,10 @@ class HistoryTest(FastTestCase):
         second.put({'k': 'two'})
         expected = revisions(second, 'k')
         self.assertEqual(
-            [(r['member'], r.get('user'), r.get('user_from_certificate')) for r in expected[-2:]],
+            [
+                (row['member'], row.get('user'), row.get('user_from_certificate'))
+                for row in expected[-2:]
+            ],
             [('m2', None, None), ('m1', r'evil\x1b[2J' + 'x' * 50, True)],
         )
         shown = second.ctl('history', 'k')

@@ -86,7 +86,9 @@ class PodTest(TestCase):
         self.client_url, self.peer_url = (
             f'http://127.0.0.1{{}}:{cluster.reserve_port()}' for _ in range(2)
         )
-        self.pods = [cluster.close_later(Process(self.work / f'{n}.log')) for n in range(3)]
+        self.pods = [
+            cluster.close_later(Process(self.work / f'{ordinal}.log')) for ordinal in range(3)
+        ]
         self.addCleanup(self.stop_all)
         for name in ('token', 'namespace', 'password'):
             (self.work / name).write_text('test')
@@ -94,13 +96,13 @@ class PodTest(TestCase):
         self.api = cluster.close_later(ApiServer(tls))
         self.flags, self.variables = [], {}
 
-    def launch(self, n):
-        (self.work / str(n)).mkdir(exist_ok=True)
-        return self.pods[n].spawn(
+    def launch(self, ordinal):
+        (self.work / str(ordinal)).mkdir(exist_ok=True)
+        return self.pods[ordinal].spawn(
             binary('mainstayctl'),
             'run-pod',
-            f'--name=store-{n}',
-            f'--volume={self.work}/{n}',
+            f'--name=store-{ordinal}',
+            f'--volume={self.work}/{ordinal}',
             '--client-url',
             self.client_url,
             '--peer-url',
@@ -120,9 +122,9 @@ class PodTest(TestCase):
             '--bcrypt-cost=4',
             '--socket-reuse-address',
             '--listen-client-urls',
-            self.client_url.format(n),
+            self.client_url.format(ordinal),
             '--listen-peer-urls',
-            self.peer_url.format(n),
+            self.peer_url.format(ordinal),
             env=os.environ | self.variables,
         )
 
@@ -132,9 +134,9 @@ class PodTest(TestCase):
         """
 
         def attempt():
-            for n in running:
-                if not self.pods[n].is_running():
-                    self.launch(n)
+            for ordinal in running:
+                if not self.pods[ordinal].is_running():
+                    self.launch(ordinal)
             return condition()
 
         return wait_until(
@@ -144,21 +146,21 @@ class PodTest(TestCase):
             interval=0.3,
         )
 
-    def wait_for_log(self, n, text):
-        self.wait(lambda: text in self.pods[n].log(), [n])
+    def wait_for_log(self, ordinal, text):
+        self.wait(lambda: text in self.pods[ordinal].log(), [ordinal])
 
-    def try_ctl(self, n, *arguments):
+    def try_ctl(self, ordinal, *arguments):
         done = run(
             'mainstayctl',
             '--endpoints',
-            self.client_url.format(n),
+            self.client_url.format(ordinal),
             '--user=pods:secret',
             *arguments,
         )
         return done.stdout if done.returncode == 0 else ''
 
-    def ctl(self, n, *arguments):
-        return self.wait(lambda: self.try_ctl(n, *arguments))
+    def ctl(self, ordinal, *arguments):
+        return self.wait(lambda: self.try_ctl(ordinal, *arguments))
 
     def scale(self, replicas):
         """Scales like a StatefulSet, and waits until exactly its pods are voters. Returns the
@@ -170,7 +172,7 @@ class PodTest(TestCase):
             if members.count('\n') != replicas or members.count(', false') != replicas:
                 return None
             others_agree = all(
-                self.try_ctl(n, 'member', 'list') == members for n in range(1, replicas)
+                self.try_ctl(ordinal, 'member', 'list') == members for ordinal in range(1, replicas)
             )
             return members if others_agree else None
 
@@ -186,11 +188,11 @@ class PodTest(TestCase):
         self.scale(0)
 
     def erase(self, *ordinals):
-        for n in ordinals:
-            shutil.rmtree(self.work / str(n))
+        for ordinal in ordinals:
+            shutil.rmtree(self.work / str(ordinal))
 
-    def assert_value(self, n, value):
-        self.assertEqual(self.ctl(n, 'get', 'key', '--print-value-only'), value + '\n')
+    def assert_value(self, ordinal, value):
+        self.assertEqual(self.ctl(ordinal, 'get', 'key', '--print-value-only'), value + '\n')
 
     def test_scaling_and_lost_volumes_keep_one_cluster(self):
         members = self.scale(3)

@@ -25,7 +25,7 @@ def recover(members, *arguments):
     return run(
         'mainstayctl',
         '--endpoints',
-        ','.join(m.address for m in members),
+        ','.join(member.address for member in members),
         '--dial-timeout=60s',
         'recover-quorum',
         *arguments,

@@ -61,12 +61,12 @@ class Firewall(Background, socketserver.ThreadingTCPServer):
 
 class VerdictTest(TestCase):
     def setUp(self):
-        self.c = self.enterContext(BackupCluster(3))
-        self.c.configure(
-            self.c.url,
+        self.backup_cluster = self.enterContext(BackupCluster(3))
+        self.backup_cluster.configure(
+            self.backup_cluster.url,
             '--auto-compaction-retention=1h',
             '--emergency-compaction=true',
-            access=('--backup-key-file', self.c.key_file),
+            access=('--backup-key-file', self.backup_cluster.key_file),
         )
 
     def watch(self, member):
@@ -82,8 +82,8 @@ class VerdictTest(TestCase):
         report = json.loads(text)
         self.assertNotIn('5e5e5e5e5e', text)  # A part of the backup key.
         return '\n'.join(
-            f'{f["verdict"]} {f["check"]} {f["summary"]}'
-            for f in report.get('report', report)['findings']
+            f'{finding["verdict"]} {finding["check"]} {finding["summary"]}'
+            for finding in report.get('report', report)['findings']
         )
 
     def expect(self, pattern):
@@ -110,26 +110,28 @@ class VerdictTest(TestCase):
         wait_until(named, lambda: f'{pattern} in\n{self.view("console")}', timeout=60, interval=0.2)
 
     def test_all_views_name_problems_of_the_backups(self):
-        m1, _, m3 = self.c.members
-        self.c.start()
+        m1, _, m3 = self.backup_cluster.members
+        self.backup_cluster.start()
         self.watch(m1)
         self.expect('ok backups')
         damaged = json.loads(m1.ctl('backup', 'now', '-w', 'json'))['name']
-        next(self.c.target.glob(f'*/snapshots/{damaged}.db.enc')).write_bytes(b'cut')
+        next(self.backup_cluster.target.glob(f'*/snapshots/{damaged}.db.enc')).write_bytes(b'cut')
         # The cluster replaces it with a new one. Only `backup status` reads the older backups.
         wait_until(
             lambda: 'warning backups older backups are unreadable' in self.view('backup status'),
             interval=0.2,
         )
-        gone = self.c.target.rename(self.c.work / 'gone')
+        gone = self.backup_cluster.target.rename(self.backup_cluster.work / 'gone')
         self.expect('failure backups m. failed to update the target .*No such file')
-        gone.rename(self.c.target)
+        gone.rename(self.backup_cluster.target)
 
         # All members get the same URL, but it leads each to its own working directory.
-        (self.c.work / 'local').mkdir()
-        for member in self.c.members:
+        (self.backup_cluster.work / 'local').mkdir()
+        for member in self.backup_cluster.members:
             member.stop()
-            with contextlib.chdir(self.c.work / ('local' if member is m3 else 'target')):
+            with contextlib.chdir(
+                self.backup_cluster.work / ('local' if member is m3 else 'target')
+            ):
                 member.start('--backup-to=file:///proc/self/cwd')
         self.expect(
             'failure backup-setup the members write to separate targets: one for m1, m2; one for m3'
@@ -137,24 +139,24 @@ class VerdictTest(TestCase):
         self.assertIn('separate targets', m1.try_ctl('backup', 'check').stdout)
 
         m3.stop()
-        self.c.key_file.write_text('77' * 32 + '\n')
+        self.backup_cluster.key_file.write_text('77' * 32 + '\n')
         m3.start()
         self.expect(r'failure backup-setup the backup keys differ: .*ID \w{8} on m3')
 
     def test_all_views_name_problems_of_the_members(self):
-        m1, m2, m3 = self.c.members
+        m1, m2, m3 = self.backup_cluster.members
         firewalls = Firewall(m1), Firewall(m2)
-        pem = self_signed_certificate(self.c.work, 'member', days=2, age_days=365)
+        pem = self_signed_certificate(self.backup_cluster.work, 'member', days=2, age_days=365)
         m3.flags += [
             '--max-txn-ops=256',
             '--listen-metrics-urls',
-            f'https://127.0.0.1:{self.c.reserve_port()}',
+            f'https://127.0.0.1:{self.backup_cluster.reserve_port()}',
             '--cert-file',
             pem,
             '--key-file',
             pem,
         ]
-        self.c.start()
+        self.backup_cluster.start()
         self.watch(m1)
         self.expect('warning settings --max-txn-ops is 128 on m1, m2; 256 on m3')
         self.expect('failure member-certs a certificate or CA of m3 expires in')
@@ -186,17 +188,26 @@ class VerdictTest(TestCase):
         self.expect('failure quorum . of 3 voters healthy; no quorum')
 
     def test_all_views_name_a_split_after_a_restore(self):
-        m1, m2, m3 = self.c.members
-        self.c.start()
-        self.c.wait_until_archived(m1)
+        m1, m2, m3 = self.backup_cluster.members
+        self.backup_cluster.start()
+        self.backup_cluster.wait_until_archived(m1)
         earlier = m1.lineage_id()
-        for member in self.c.members:
+        for member in self.backup_cluster.members:
             member.kill()
             member.dir = member.dir if member is m3 else member.dir.with_suffix('.restored')
-        output = self.c.attempt('restore', '--from', self.c.url, *m1.identity_flags()).stdout
+        output = self.backup_cluster.attempt(
+            'restore', '--from', self.backup_cluster.url, *m1.identity_flags()
+        ).stdout
         plan = re.search(r'--plan (\S+)', output)[1]
         for member in m1, m2:
-            self.c.utl('restore', '--from', self.c.url, '--plan', plan, *member.identity_flags())
+            self.backup_cluster.utl(
+                'restore',
+                '--from',
+                self.backup_cluster.url,
+                '--plan',
+                plan,
+                *member.identity_flags(),
+            )
         start_together([m1, m2], '--auto-compaction-retention=0')
         m3.launch()
         self.watch(m1)
@@ -207,9 +218,9 @@ class VerdictTest(TestCase):
         self.assertIn(f'Other lineage: {earlier}', m1.try_ctl('backup', 'status').stdout)
 
     def test_a_member_that_starts_without_a_quorum_still_shows_the_backups(self):
-        m1 = self.c.start()[0]
-        self.c.wait_until_archived(m1)
-        self.c.kill()
+        m1 = self.backup_cluster.start()[0]
+        self.backup_cluster.wait_until_archived(m1)
+        self.backup_cluster.kill()
         m1.launch()
 
         def status_with_output():
@@ -225,12 +236,12 @@ class VerdictTest(TestCase):
         self.assertEqual(done.returncode, 0)
 
     def test_a_learner_reports_the_prefix_quotas(self):
-        learner = self.c.members.pop()
-        self.c.members.pop()
-        self.c.start()[0].call(
+        learner = self.backup_cluster.members.pop()
+        self.backup_cluster.members.pop()
+        self.backup_cluster.start()[0].call(
             'cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True}
         )
-        self.c.members.append(learner)
+        self.backup_cluster.members.append(learner)
         learner.launch('--initial-cluster-state=existing')
         wait_until(
             lambda: re.search('ok +prefix-quotas', learner.try_ctl('doctor').stdout),
@@ -250,18 +261,20 @@ class VerdictTest(TestCase):
             return re.search(pattern, lines, re.S)
 
         wait_until(
-            lambda: '3 of 3 voters healthy' in self.view('status'), self.c.logs, interval=0.1
+            lambda: '3 of 3 voters healthy' in self.view('status'),
+            self.backup_cluster.logs,
+            interval=0.1,
         )
         wait_until(settled, lambda: self.view('doctor'), interval=0.2)
 
     def test_a_join_and_a_rolling_restart_cause_no_false_finding(self):
-        self.c.members.pop()
-        self.endpoint = self.c.start()[0]
-        joiner = Member(self.c, 'm3')
-        self.c.members.append(joiner)
+        self.backup_cluster.members.pop()
+        self.endpoint = self.backup_cluster.start()[0]
+        joiner = Member(self.backup_cluster, 'm3')
+        self.backup_cluster.members.append(joiner)
         joiner.start('--join', f'http://{self.endpoint.address}')
         self.expect_no_problem_until('ok backups.*ok backup-setup')
-        for member in self.c.members:
+        for member in self.backup_cluster.members:
             member.restart()
             self.endpoint = member
             self.expect_no_problem_until('ok backups.*ok backup-setup')

@@ -85,7 +85,7 @@ class ProxyTest(TestCase):
         is replaced by that port.
         """
         port = self.backend.reserve_port()
-        endpoints = endpoints or ','.join(f'127.0.0.1:{m.port}' for m in self.members)
+        endpoints = endpoints or ','.join(f'127.0.0.1:{member.port}' for member in self.members)
         self.running = self.backend.spawn(
             'mainstay',
             kind,
@@ -292,10 +292,10 @@ class ProxyTest(TestCase):
         ]
         wait_for_metric(port, SHARED, 3)
         wait_until(
-            lambda: sum(metric(m.port, WATCHERS) for m in self.members) == 1,
+            lambda: sum(metric(member.port, WATCHERS) for member in self.members) == 1,
             lambda: 'one watcher at the members',
         )
-        serving, other, _ = sorted(self.members, key=lambda m: -metric(m.port, WATCHERS))
+        serving, other, _ = sorted(self.members, key=lambda member: -metric(member.port, WATCHERS))
         serving.stop()
         other.put({'k1': 'v', 'k2': 'v'})
         self.ctl(port, 'put', 'k3', 'v')
@@ -417,7 +417,7 @@ class ProxyTest(TestCase):
 
         def listed(port=ports[0]):
             members = json.loads(''.join(self.ctl(port, 'member', 'list', '-w', 'json')))['members']
-            return {int(m['clientURLs'][0].split(':')[-1]) for m in members}
+            return {int(entry['clientURLs'][0].split(':')[-1]) for entry in members}
 
         def registration():
             return member.call('kv/range', {'key': encode(f'p/127.0.0.1:{ports[0]}')}).get('kvs')
