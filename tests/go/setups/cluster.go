@@ -26,6 +26,8 @@ const (
 	observation = 1500 * time.Millisecond
 	pause       = 250 * time.Millisecond
 	starvation  = time.Second // The default election timeout.
+	// After Mainstay has acted on a changed TLS file, each connection checks its certificate within this time.
+	connectionCheck = time.Second
 )
 
 // A job is the journey of one set-up on one server.
@@ -89,6 +91,9 @@ func travel(j job) (records []record) {
 		c.current = record{Step: step.name}
 		c.note("step %q", step.name)
 		err, stay := step.run(), observation
+		if step.name == removeOldCA {
+			stay += connectionCheck // The allowed warnings must not fall into the next step.
+		}
 		if i == len(steps)-1 {
 			stay += c.Linger
 		}
