@@ -11,7 +11,6 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
-#include "base/common/live_migration.h"
 #include "base/common/sha256.h"
 #include "member/apply/state_machine.h"
 #include "member/datadir/etcd_v2.h"
@@ -91,11 +90,6 @@ class StoreReplay : public Replay {
     member::DecodedEntry decoded;
     if (entry.data.empty() || !member::DecodeAnyEntry(entry.data.view(), &decoded)) {
       return absl::OkStatus();  // Skip an empty or undecodable entry, as the original cluster did.
-    }
-    if (decoded.kind == kMigrationStepField) {
-      return absl::UnimplementedError(
-          fmt::format("log entry {} is a step of a live migration; use Mainstay 0.3.0 to replay it",
-                      entry.index.value()));
     }
     if (!decoded.supported) {
       return absl::UnimplementedError(

@@ -9,7 +9,6 @@
 #include "base/common/crc32c.h"
 #include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
-#include "base/common/live_migration.h"
 #include "base/common/log.h"
 #include "base/wire/describe.h"
 #include "member/apply/write_origin.h"
@@ -255,10 +254,6 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   const Index index = item.entry.index;
   DecodedEntry entry;
   const bool decoded = DecodeAnyEntry(item.entry.data.view(), &entry);
-  if (decoded && entry.kind == kMigrationStepField) {
-    StopAt(item, FailedPrecondition(UnappliedMigrationStepError(index.value())));
-    return false;
-  }
   if (decoded && !entry.supported) {
     StopAt(item, FailedPrecondition("Raft entry " + std::to_string(index.value()) +
                                     " carries request field " + std::to_string(entry.kind) +

@@ -12,7 +12,6 @@
 #include "fmt/format.h"
 
 #include "base/common/check.h"
-#include "base/common/live_migration.h"
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "base/wire/parse.h"
@@ -212,16 +211,6 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
   return lowered;
 }
 
-// Fails if `entry` is a step of a live migration, on which etcd would panic.
-Status RefuseMigrationStep(const raft::Entry& entry) {
-  member::DecodedEntry request;
-  if (!entry.is_conf_change() && member::DecodeAnyEntry(entry.data.view(), &request) &&
-      request.kind == kMigrationStepField) {
-    return FailedPrecondition(UnappliedMigrationStepError(entry.index.value()));
-  }
-  return absl::OkStatus();
-}
-
 Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
   MS_RETURN_IF_ERROR(files.MakeDirs(dir));
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
@@ -336,7 +325,6 @@ Status ExportEtcdDir(FileSystem& files,
                       member::LoadNonKeyBuckets(store, nullptr, plan.log.snapshot.id()));
   MS_ASSIGN_OR_RETURN(const auto cluster, member::LoadCluster(store, ClusterId(0), {}));
   plan.cluster = *cluster->view();
-  MS_RETURN_IF_ERROR(plan.log.ForEachEntry(RefuseMigrationStep));
   MS_ASSIGN_OR_RETURN(const auto known, member::LastKnownMembers(files, dir, store));
   MS_ASSIGN_OR_RETURN(const bool lowered, AdaptPlan(options.version, &plan));
   // Lowering the version on one member alone would make it disagree with the others.

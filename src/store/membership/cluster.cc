@@ -9,7 +9,6 @@
 #include "base/common/coding.h"
 #include "base/common/json.h"
 #include "base/common/json_writer.h"
-#include "base/common/live_migration.h"
 #include "base/common/log.h"
 #include "base/common/text.h"
 #include "store/membership/buckets.h"
@@ -180,8 +179,11 @@ Status Cluster::LoadEntry(std::string_view bucket, std::string_view key, std::st
     next.cluster_version = std::string(value);
   } else if (bucket == kClusterBucket && key == kDowngradeKey) {
     MS_ASSIGN_OR_RETURN(next.downgrade, DowngradeFromJson(value));
-  } else if (bucket == kClusterBucket && key == kUnfinishedMigrationKey) {
-    return FailedPrecondition(kUnfinishedMigrationError);
+  } else if (bucket == kClusterBucket && key == "mainstayMigrating") {
+    // Such a store may hold only a part of the keys, so it must not be served.
+    return FailedPrecondition(
+        "the data belongs to an unfinished live migration by a Mainstay older than 0.4.0, which is "
+        "not supported");
   } else if (bucket == kClusterBucket && key == kQuotaTableKey) {
     next.quota_table = std::string(value);
   }

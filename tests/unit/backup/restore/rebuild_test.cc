@@ -18,11 +18,11 @@ namespace {
 using namespace std::chrono_literals;
 using ::testing::HasSubstr;
 
-TEST(BackupReplayTest, AStepOfALiveMigrationIsNotSkipped) {
+TEST(BackupReplayTest, AnUnknownRequestIsNotSkipped) {
   const auto replay = Replay::Open(SystemEnvironment(), backend::NewMemoryBackend()).value();
-  const raft::Entry step{Term(1), Index(1), raft::EntryType::kNormal,
-                         member::EncodeEntry({.id = 1}, /*kind=*/18000, "")};
-  EXPECT_THAT(replay->Apply(step).ToString(), HasSubstr("Mainstay 0.3.0"));
+  const raft::Entry unknown{Term(1), Index(1), raft::EntryType::kNormal,
+                            member::EncodeEntry({.id = 1}, /*kind=*/1999, "")};
+  EXPECT_THAT(replay->Apply(unknown).ToString(), HasSubstr("needs a newer version"));
 }
 
 TEST_F(BackupArchiveTest, RestoreSkipsABackupWithoutASnapshotOnlyIfNothingIsLost) {

@@ -96,8 +96,8 @@ TEST_F(ClusterWireTest, ForwardedEntriesThatWouldPanicEtcdAreDropped) {
            // This transaction deletes all keys from "a" onward, and then puts "b" with
            // ignore_value. etcd would panic, because the put needs the value that was just deleted.
            Request(RequestKind::kTxn, "12081a060a0161120100120712050a01622801"),
-           // Mainstay 0.3.0 forwards this request to begin a live migration.
-           Request(RequestKind{18000}, "0801")});
+           // Neither etcd nor Mainstay knows this kind of request.
+           Request(RequestKind{1999}, "0801")});
   EXPECT_EQ(LastEntry(1).index, before);
   Forward({update(R"(,"peerURLs":["http://a:1"])")});
   EXPECT_EQ(LastEntry(1).index, before.Next());

@@ -108,47 +108,28 @@ TEST_F(MemberRequestsTest, LongReplayIsFollowedByAFlush) {
   EXPECT_GE(member_.backend->flushed_applied_index().value(), before.value() + 1500);
 }
 
-TEST_F(MemberRequestsTest, UnknownRequestIsNotSkippedButStopsTheMember) {
-  Start();
-  Propose(static_cast<RequestKind>(1999), "");
-  Run();
-  EXPECT_NE(std::string(Message(member_.fatal)).find("request field 1999"), std::string::npos)
-      << member_.fatal;
-}
-
-TEST_F(MemberRequestsTest, AStepOfALiveMigrationStopsTheMemberAtEveryStart) {
+TEST_F(MemberRequestsTest, UnknownRequestIsNotSkippedButStopsTheMemberAtEveryStart) {
   Start();
   const Index applied = member_.backend->applied().index;
-  Propose(RequestKind{18000}, "");
+  Propose(RequestKind{1999}, "");
   Run();
-  EXPECT_NE(Message(member_.fatal).find("Mainstay 0.3.0"), std::string::npos) << member_.fatal;
+  EXPECT_NE(Message(member_.fatal).find("request field 1999"), std::string::npos) << member_.fatal;
   EXPECT_EQ(member_.backend->applied().index, applied);
   Crash();
   member_.fatal = Status();
   Start();
-  EXPECT_NE(Message(member_.fatal).find("Mainstay 0.3.0"), std::string::npos) << member_.fatal;
+  EXPECT_NE(Message(member_.fatal).find("request field 1999"), std::string::npos) << member_.fatal;
 }
 
-TEST_F(MemberRequestsTest, TheStoreOfALiveMigrationOpensOnlyIfTheMigrationHasFinished) {
-  const auto stop_and_mark = [this](std::string_view key) {
-    Stop();
-    backend::WriteBatch batch;
-    backend::PutBucketEntry(batch, "cluster", key, "state");
-    ASSERT_EQ(member_.next_backend->Write(batch, member_.next_backend->applied()), Status());
-  };
+TEST_F(MemberRequestsTest, TheStoreOfAnUnfinishedLiveMigrationIsRefused) {
   Start();
-  stop_and_mark("mainstayMigrated");
-  Start();
-  EXPECT_EQ(Put("a", "1").error, Error::kOk);
-  std::string mark;
-  const std::string key = backend::StateKey("cluster", "mainstayMigrated");
-  ASSERT_EQ(member_.backend->Get(nullptr, key, &mark).status(), Status());
-  EXPECT_EQ(mark, "state") << "the store must stay equal to that of a 0.3.0 peer";
-
-  stop_and_mark("mainstayMigrating");
+  Stop();
+  backend::WriteBatch batch;
+  backend::PutBucketEntry(batch, "cluster", "mainstayMigrating", "state");
+  ASSERT_EQ(member_.next_backend->Write(batch, member_.next_backend->applied()), Status());
   const Status refused = Open();
   EXPECT_TRUE(absl::IsFailedPrecondition(refused)) << refused;
-  EXPECT_NE(Message(refused).find("Mainstay 0.3.0"), std::string::npos) << refused;
+  EXPECT_NE(Message(refused).find("older than 0.4.0"), std::string::npos) << refused;
 }
 
 // An etcd member in the same cluster writes some read-only requests into the Raft log. Applying
