@@ -226,11 +226,6 @@ class Rebuilder {
     if (!arrived_) {
       MS_RETURN_IF_ERROR(CheckEndIsWanted(backups, backup_lease.value_or(BackupLeaseRecord{})));
     }
-    if (replay_ == nullptr) {
-      // The backup may hold the private alarm (alarms.h), which an export leaves out.
-      MS_ASSIGN_OR_RETURN(const bool has_alarm, HasPrivateAlarm());
-      MS_RETURN_IF_ERROR(has_alarm ? OpenReplay() : absl::OkStatus());
-    }
     if (replay_ != nullptr) {
       if (inspector_ == nullptr) {
         MS_RETURN_IF_ERROR(Measure());
@@ -443,20 +438,6 @@ class Rebuilder {
       origin = member::OriginOfWrite(decoded);
     }
     return inspector_->on_revision(view, time, origin ? &*origin : nullptr);
-  }
-
-  StatusOr<bool> HasPrivateAlarm() const {
-    MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, env_.files.Open(path_, OpenMode::kRead));
-    MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
-    bool found = false;
-    const auto on_entry = [&found](std::string_view bucket, std::string_view key,
-                                   std::string_view) {
-      found = found || snapshot::IsPrivateAlarm(bucket, key);
-      return absl::OkStatus();
-    };
-    MS_RETURN_IF_ERROR(
-        reader.Walk([](std::string_view) { return absl::OkStatus(); }, on_entry, "key"));
-    return found;
   }
 
   Status OpenReplay() {

@@ -269,10 +269,7 @@ class Execution : private mvcc::LeaseLookup {
   Reply ChangeAlarm(const etcdserverpb::AlarmRequest& request) {
     AlarmResult result;
     const AlarmMember alarm{MemberId(request.memberid()), static_cast<AlarmType>(request.alarm())};
-    // See DisguisePrivateAlarm().
-    const bool disguised = request.action() == etcdserverpb::AlarmRequest::GET &&
-                           alarm.type == kPrivateAlarm && entry_.header.proposer != 0;
-    switch (disguised ? etcdserverpb::AlarmRequest::ACTIVATE : request.action()) {
+    switch (request.action()) {
       case etcdserverpb::AlarmRequest::GET:
         result.alarms = s_.alarms.Get(alarm.type);
         break;

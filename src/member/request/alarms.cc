@@ -1,9 +1,6 @@
 #include "member/request/alarms.h"
 
-#include "base/common/coding.h"
 #include "base/wire/parse.h"
-#include "member/request/entry_codec.h"
-#include "member/request/request_kinds.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
 
@@ -18,24 +15,6 @@ std::string EncodeAlarm(AlarmMember alarm) {
 }
 
 }  // namespace
-
-std::optional<Buffer> DisguisePrivateAlarm(std::string_view data) {
-  constexpr auto kKind = static_cast<uint32_t>(RequestKind::kAlarm);
-  // Mainstay writes the request first, so one byte rules out all other kinds.
-  if (!data.starts_with(static_cast<char>(BytesTag(kKind)))) {
-    return std::nullopt;
-  }
-  DecodedEntry entry;
-  etcdserverpb::AlarmRequest request;
-  if (!DecodeEntry(data, &entry) || entry.kind != kKind || entry.header.proposer == 0 ||
-      !wire::Parse(entry.request, &request) ||
-      request.action() != etcdserverpb::AlarmRequest::ACTIVATE ||
-      static_cast<AlarmType>(request.alarm()) != kPrivateAlarm) {
-    return std::nullopt;
-  }
-  request.set_action(etcdserverpb::AlarmRequest::GET);
-  return EncodeEntry(entry.header, kKind, request.SerializeAsString());
-}
 
 std::string AlarmName(AlarmType type) {
   const auto number = static_cast<int>(type);
@@ -66,15 +45,8 @@ bool Alarms::Set(AlarmMember alarm, bool active) {
   } else if (alarm.type == AlarmType::kCorrupt) {
     corrupt_.fetch_add(by);
   }
-  if (alarm.type != kPrivateAlarm) {
-    Export(alarm, active);
-  }
+  Export(alarm, active);
   return true;
-}
-
-std::set<AlarmMember> Alarms::All() const {
-  MutexLock lock(mu_);
-  return alarms_;
 }
 
 void Alarms::Export(AlarmMember alarm, bool active) const {
@@ -87,7 +59,7 @@ void Alarms::Export(AlarmMember alarm, bool active) const {
 }
 
 void Alarms::Clear() {
-  for (const AlarmMember& alarm : All()) {
+  for (const AlarmMember& alarm : Get(AlarmType::kNone)) {
     Set(alarm, /*active=*/false);
   }
 }
@@ -119,7 +91,7 @@ bool Alarms::Deactivate(AlarmMember alarm, backend::WriteBatch& batch) {
 }
 
 void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
-  for (const AlarmMember& alarm : All()) {
+  for (const AlarmMember& alarm : Get(AlarmType::kNone)) {
     if (alarm.member == member) {
       Deactivate(alarm, batch);
     }
@@ -130,7 +102,7 @@ std::vector<AlarmMember> Alarms::Get(AlarmType type) const {
   MutexLock lock(mu_);
   std::vector<AlarmMember> out;
   for (const AlarmMember& alarm : alarms_) {
-    if (type == AlarmType::kNone ? alarm.type != kPrivateAlarm : alarm.type == type) {
+    if (type == AlarmType::kNone || alarm.type == type) {
       out.push_back(alarm);
     }
   }

@@ -1,10 +1,6 @@
 // The replicated set of active alarms (NOSPACE and CORRUPT). An active alarm makes the cluster
 // reject certain writes, as in etcd.
 //
-// A store, WAL or backup of Mainstay 0.3.0 may hold a private alarm, which its predecessor raised for
-// a full store. That alarm has no effect, and clients do not see it. Exports leave it out, because
-// etcd 3.5 panics on it.
-//
 // Role        The applier changes the set. Every other part of the member only reads it.
 // Threads     Load(), Clear(), Activate(), Deactivate() and DropMember() run on the apply thread or
 //             during startup. The const methods are thread-safe.
@@ -14,7 +10,6 @@
 
 #include <atomic>
 #include <memory>
-#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -32,7 +27,6 @@ class WriteBatch;
 namespace mainstay::member {
 
 inline constexpr std::string_view kAlarmBucket = "alarm";
-inline constexpr AlarmType kPrivateAlarm{1001};
 
 class Alarms {
  public:
@@ -52,7 +46,7 @@ class Alarms {
   void DropMember(MemberId member, backend::WriteBatch& batch);
 
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
-  // type. kNone does not cover kPrivateAlarm.
+  // type.
   std::vector<AlarmMember> Get(AlarmType type) const;
   // Sets the metric of `alarm`. A full store is shown in this way although no alarm is stored.
   void Export(AlarmMember alarm, bool active) const;
@@ -69,8 +63,6 @@ class Alarms {
   // Adds `alarm` to the set or removes it, and updates the counts and the alarm's metric. Returns
   // false if nothing has changed.
   bool Set(AlarmMember alarm, bool active);
-  // Returns a copy of the set, including private alarms.
-  std::set<AlarmMember> All() const;
 
   MetricRegistry& metrics_;
   std::atomic<int> no_space_{0};
@@ -79,10 +71,6 @@ class Alarms {
   std::set<AlarmMember> alarms_ ABSL_GUARDED_BY(mu_);
 };
 
-// Returns nullopt unless the Raft entry with the payload `data` raises kPrivateAlarm. Otherwise
-// returns a payload that lists the alarms of that type instead. It has no effect on etcd, and this
-// version applies it like the original, in case an etcd leader passes it on.
-std::optional<Buffer> DisguisePrivateAlarm(std::string_view data);
 // Returns "NOSPACE", "CORRUPT" or "NONE", or the number of an unknown type.
 std::string AlarmName(AlarmType type);
 // Encodes the etcdserverpb.AlarmRequest that raises the alarm, or clears it if `active` is false.

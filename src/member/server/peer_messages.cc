@@ -9,12 +9,10 @@
 
 #include "base/wire/parse.h"
 #include "member/datadir/etcd_v2.h"
-#include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/etcd_limits.h"
 #include "member/request/request_kinds.h"
 #include "member/state/version.h"
-#include "proto/etcdserverpb/rpc.pb.h"
 #include "proto/membershippb/membership.pb.h"
 #include "raft/codec.h"
 #include "store/membership/member.h"
@@ -43,15 +41,6 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
       // --max-txn-ops is not enforced, because the proposer's flag may differ from this member's.
       mvcc::TxnRequest txn;
       return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxn(txn, SIZE_MAX) == Error::kOk;
-    }
-    case RequestKind::kAlarm: {
-      // An etcd member forwards an alarm of any type that its client names. Such a client must not
-      // raise kPrivateAlarm, which crashes etcd 3.5. Only entries from etcd have no proposer.
-      etcdserverpb::AlarmRequest request;
-      return wire::Parse(entry.request, &request) &&
-             (entry.header.proposer != 0 ||
-              request.action() != etcdserverpb::AlarmRequest::ACTIVATE ||
-              static_cast<AlarmType>(request.alarm()) != kPrivateAlarm);
     }
     case RequestKind::kClusterVersionSet: {
       membershippb::ClusterVersionSetRequest request;

@@ -107,10 +107,6 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   if (entry->is_conf_change()) {
     return false;
   }
-  if (std::optional<Buffer> disguised = member::DisguisePrivateAlarm(entry->data.view())) {
-    entry->data = *std::move(disguised);
-    return false;
-  }
   // When exporting for etcd 3.5, leave v2 requests as they are instead of translating them to v3.
   // The exported member may later replicate this entry to the etcd 3.5 member that proposed it.
   // That member may still be waiting for its request, and needs it in its v2 form.

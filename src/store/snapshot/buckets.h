@@ -15,10 +15,4 @@ inline bool IsBucket(std::string_view name) {
   return std::find(kBuckets.begin(), kBuckets.end(), name) != kBuckets.end();
 }
 
-// Returns true for the entry of an alarm of type 1001 (see member/request/alarms.h). Its key is an
-// AlarmMember, which ends with the type.
-inline bool IsPrivateAlarm(std::string_view bucket, std::string_view key) {
-  return bucket == "alarm" && key.ends_with("\x10\xE9\x07");
-}
-
 }  // namespace mainstay::snapshot

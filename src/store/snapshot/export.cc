@@ -22,10 +22,7 @@ void AddBucket(Writer& writer,
                const std::map<std::string, std::string>& entries) {
   writer.BeginBucket(name);
   for (const auto& [key, value] : entries) {
-    // Any bbolt database may reach an etcd. Only Mainstay members read the other format.
-    if (!std::is_same_v<Writer, BoltWriter> || !IsPrivateAlarm(name, key)) {
-      writer.Add(key, value);
-    }
+    writer.Add(key, value);
   }
   writer.EndBucket();
 }

@@ -95,7 +95,7 @@ class QuotaTest(FastTestCase):
         member.start()
         self.assertIn('/a/', member.ctl('quota', 'list'))
 
-    def test_no_client_raises_the_private_alarm(self):
+    def test_an_alarm_of_an_undefined_type_is_refused(self):
         member = self.member()
         for action in 'ACTIVATE', 'GET':
             request = {'action': action, 'memberID': 1, 'alarm': 1001}

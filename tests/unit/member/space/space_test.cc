@@ -211,25 +211,6 @@ TEST_F(SpaceBudgetTest, TheStoreIsFullWhenTheIndexAndTheLeasesReachTheirMemory) 
   EXPECT_EQ(Try(RequestKind::kPut, PutBytes("new", "")), Error::kOk);
 }
 
-TEST_F(SpaceBudgetTest, DisguisedPrivateAlarmIsStoredButHasNoEffect) {
-  const auto disguise = [](AlarmType type, bool active) {
-    const Buffer request = EncodeAlarmRequest({MemberId(7), type}, active);
-    return DisguisePrivateAlarm(
-        EncodeEntry({.proposer = 7}, static_cast<uint32_t>(RequestKind::kAlarm), request.view())
-            .view());
-  };
-  EXPECT_FALSE(disguise(AlarmType::kNoSpace, true));
-  EXPECT_FALSE(disguise(kPrivateAlarm, false));
-  const Buffer data = disguise(kPrivateAlarm, true).value();
-  DecodedEntry entry;
-  ASSERT_TRUE(DecodeEntry(data.view(), &entry));
-  EXPECT_EQ(entry.request, "\x10\x07\x18\xE9\x07");  // The action is GET, which is the default.
-  ASSERT_EQ(Do(RequestKind::kAlarm, std::string(entry.request)).error, Error::kOk);
-  EXPECT_TRUE(server_->stored_alarms().Has({MemberId(7), kPrivateAlarm}));
-  EXPECT_TRUE(server_->GetStatus().alarms.empty());
-  EXPECT_EQ(Put("key", "v").error, Error::kOk);
-}
-
 TEST_F(SpaceBudgetTest, MarginsApplyAsSoonAsANewMemberIsReady) {
   EXPECT_EQ(server_->space().compaction_policy().objection, "");
   EXPECT_TRUE(server_->space().MayCompactAt(Revision()));
