@@ -113,13 +113,13 @@ class CompressedFile::Reader {
   // Returns `length` bytes of the content at `offset`, or DataLoss if the content is too short.
   // REQUIRES: length > 0.
   StatusOr<std::string_view> Read(const CompressedFile& file, uint64_t offset, size_t length);
-  // The same, for bytes as they are on disk.
-  StatusOr<std::string_view> Read(const File& file, uint64_t offset, size_t length);
 
  private:
   friend class CompressedFile;
   using Bases = std::map<uint32_t, std::string>;
 
+  // Like the public Read(), for bytes as they are on disk.
+  StatusOr<std::string_view> Read(const File& file, uint64_t offset, size_t length);
   // Makes `file` the current file.
   void Select(const CompressedFile& file);
   // Returns the content of the base block `number`, or nothing if `number` is kBaseBlock.

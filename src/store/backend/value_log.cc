@@ -109,7 +109,6 @@ class BatchRead {
 struct SegmentUsage {
   Extent addresses;
   uint64_t bytes = 0;
-  bool compressed = true;
   uint64_t live_bytes = 0;
   std::string first_key{};  // Key of the first entry that refers to a record in this segment.
   // Key of the last entry that refers to an earlier segment, or empty if there is none.
@@ -179,10 +178,10 @@ Status AddLiveExtents(const GarbageCollectionJob& job,
 }
 
 // Returns true if the segment has enough garbage to be rewritten: more than a quarter of its size.
-// A job that collects everything rewrites it for any garbage, and also in order to compress it.
+// A job that collects everything rewrites it for any garbage.
 bool NeedsRewrite(const GarbageCollectionJob& job, const SegmentUsage& segment) {
   if (job.everything) {
-    return segment.live_bytes < segment.bytes || (segment.bytes > 0 && !segment.compressed);
+    return segment.live_bytes < segment.bytes;
   }
   return segment.live_bytes < segment.bytes - segment.bytes / 4;
 }
@@ -276,14 +275,14 @@ std::vector<SegmentUsage> ListCandidates(const Segments& segments, uint64_t end)
   std::vector<SegmentUsage> out;
   for (size_t i = 0; i + 1 < segments.size() && segments[i + 1]->begin() <= end; ++i) {
     const Extent addresses{segments[i]->begin(), segments[i + 1]->begin()};
-    out.push_back({addresses, segments[i]->BytesUpTo(addresses.end), segments[i]->compressed()});
+    out.push_back({addresses, segments[i]->BytesUpTo(addresses.end)});
   }
   return out;
 }
 
 // Returns the segments among the files `names`, sorted by first address. Ties occur if garbage
 // collection crashed after writing a segment but before deleting the segments that it replaces. The
-// replacement then comes first. It has the highest end address, and it is compressed.
+// replacement then comes first. It has the highest end address.
 std::vector<SegmentName> SortedSegmentNames(std::span<const std::string> names) {
   std::vector<SegmentName> found;
   for (const std::string& name : names) {
@@ -292,7 +291,7 @@ std::vector<SegmentName> SortedSegmentNames(std::span<const std::string> names) 
     }
   }
   std::sort(found.begin(), found.end(), [](const SegmentName& a, const SegmentName& b) {
-    return std::tie(a.begin, b.end, b.compressed) < std::tie(b.begin, a.end, a.compressed);
+    return std::tie(a.begin, b.end) < std::tie(b.begin, a.end);
   });
   return found;
 }
@@ -301,6 +300,13 @@ std::vector<SegmentName> SortedSegmentNames(std::span<const std::string> names) 
 
 Status ValueLog::Open(uint64_t end, Index applied) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, dir_.files.List(dir_.path));
+  // Without this check, the segment would count as missing, and an intact store as damaged.
+  if (const auto old = std::ranges::find_if(names, ValueLogSegment::IsUncompressedName);
+      old != names.end()) {
+    return FailedPrecondition(fmt::format(
+        "store: {}/{} was written by a Mainstay older than 0.4.0, which is not supported",
+        dir_.path, *old));
+  }
   Segments segments;
   std::vector<std::string> beyond_end;
   uint64_t covered = 0;
@@ -329,8 +335,6 @@ Status ValueLog::Open(uint64_t end, Index applied) {
   }
   if (!segments.empty() && !segments.back()->compacted()) {
     MS_RETURN_IF_ERROR(segments.back()->CutAt(end));
-  }
-  if (!segments.empty() && segments.back()->appendable()) {
     MutexLock lock(write_mu_);
     unfinished_ = segments.back();
   } else {
@@ -546,10 +550,9 @@ uint64_t ValueLog::bytes() const {
 uint64_t ValueLog::stored_bytes() const {
   MutexLock lock(mu_);
   uint64_t bytes = end_ - written_;
-  uint64_t end = written_;
-  for (auto segment = segments_->rbegin(); segment != segments_->rend(); ++segment) {
-    if ((*segment)->begin() < written_) {
-      bytes += (*segment)->StoredBytesUpTo(std::exchange(end, (*segment)->begin()));
+  for (const std::shared_ptr<ValueLogSegment>& segment : *segments_) {
+    if (segment->begin() < written_) {
+      bytes += segment->stored_bytes();
     }
   }
   return bytes;
@@ -608,10 +611,9 @@ Status ValueLog::Replace(Extent addresses,
   }
   MutexLock lock(mu_);
   std::erase_if(deleted_, [](const auto& segment) { return segment.first.expired(); });
-  for (size_t i = 0; i < old.size(); ++i) {
-    if (old[i].use_count() > 1) {
-      deleted_.emplace_back(old[i], old[i]->StoredBytesUpTo(i + 1 < old.size() ? old[i + 1]->begin()
-                                                                               : addresses.end));
+  for (const std::shared_ptr<ValueLogSegment>& segment : old) {
+    if (segment.use_count() > 1) {
+      deleted_.emplace_back(segment, segment->stored_bytes());
     }
   }
   return absl::OkStatus();
@@ -629,7 +631,7 @@ Status ValueLog::CheckCopyHelps(Extent addresses, uint64_t live_bytes, uint64_t 
   for (auto at = SegmentOf(*segments_, addresses.begin); (*at)->begin() < addresses.end; ++at) {
     const uint64_t end = at[1]->begin();
     const uint64_t size = (*at)->BytesUpTo(end);
-    saved += size - ((*at)->compressed() ? std::min(size, (*at)->StoredBytesUpTo(end)) : 0);
+    saved += size - std::min(size, (*at)->stored_bytes());
     pinned |= size > 0 && std::ranges::any_of(pins, [&](const auto& pin) {
                 return pin && std::ranges::count(*pin, *at) > 0;
               });

@@ -42,7 +42,8 @@ class ValueLog {
   ValueLog(ValueLogDir dir, uint64_t segment_bytes_min)
       : dir_(std::move(dir)), segment_bytes_min_(segment_bytes_min) {}
   // Opens the segments that hold the addresses before `end`, and removes any data that a crash left
-  // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing.
+  // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing,
+  // and FailedPrecondition if there is an uncompressed segment.
   Status Open(uint64_t end, Index applied);
   // Deletes leftover segment files. A crash during garbage collection can leave old segments on
   // disk next to the new segment that replaces them. Open() does not delete the old segments,

@@ -24,12 +24,11 @@ constexpr size_t kTableEntryBytes = 12;
 constexpr size_t kTableEndBytes = 20;
 // Garbage collection reads across this much garbage to get the next live records in the same call.
 constexpr uint64_t kCopyGapMax = 4 << 10;
-constexpr std::string_view kCompressedSuffix = ".z.rec";
+constexpr std::string_view kSuffix = ".z.rec";
 
 std::string NameOf(SegmentName named) {
-  const std::string_view suffix = named.compressed ? kCompressedSuffix : ".rec";
-  return named.end == 0 ? fmt::format("{:016x}{}", named.begin, suffix)
-                        : fmt::format("{:016x}-{:016x}{}", named.begin, named.end, suffix);
+  return named.end == 0 ? fmt::format("{:016x}{}", named.begin, kSuffix)
+                        : fmt::format("{:016x}-{:016x}{}", named.begin, named.end, kSuffix);
 }
 
 // Returns the address up to which it pays to read ahead from the start of `live`.
@@ -73,13 +72,19 @@ class ReadWindow {
 }  // namespace
 
 std::optional<SegmentName> ValueLogSegment::ParseName(std::string_view name) {
-  SegmentName out{.compressed = name.ends_with(kCompressedSuffix)};
+  SegmentName out;
   const char* const end = name.data() + name.size();
   const char* const dash = std::from_chars(name.data(), end, out.begin, 16).ptr;
   if (dash != end && *dash == '-') {
     std::from_chars(dash + 1, end, out.end, 16);
   }
   return NameOf(out) == name ? std::optional(out) : std::nullopt;
+}
+
+bool ValueLogSegment::IsUncompressedName(std::string_view name) {
+  const std::string_view addresses = name.substr(0, name.find('.'));
+  return name.substr(addresses.size()) == ".rec" &&
+         ParseName(fmt::format("{}{}", addresses, kSuffix)).has_value();
 }
 
 ValueLogSegment::ValueLogSegment(const ValueLogDir& dir, SegmentName named)
@@ -100,15 +105,13 @@ Status ValueLogSegment::Damaged(std::string_view how) const {
 
 Status ValueLogSegment::OpenFile(const std::string& path, OpenMode mode) {
   MS_ASSIGN_OR_RETURN(file_, dir_.files.Open(path, mode));
-  if (compressed()) {
-    content_.emplace(*file_, Salt(named_.begin + named_.end), dir_.large_record_bytes);
-  }
+  content_.emplace(*file_, Salt(named_.begin + named_.end), dir_.large_record_bytes);
   return absl::OkStatus();
 }
 
 StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
   Status opened = OpenFile(path_, compacted() ? OpenMode::kRead : OpenMode::kReadWrite);
-  if (opened.ok() && compressed()) {
+  if (opened.ok()) {
     opened = content_->Load();
   }
   if (!opened.ok()) {
@@ -116,7 +119,7 @@ StatusOr<uint64_t> ValueLogSegment::Open(Index applied) {
     // the status code that the backend uses for I/O errors.
     return Annotate(absl::StatusCode::kInternal, opened, "store: ");
   }
-  MS_ASSIGN_OR_RETURN(const uint64_t bytes, compressed() ? content_->size() : file_->Size());
+  const uint64_t bytes = content_->size();
   if (!compacted()) {
     return begin() + bytes;
   }
@@ -164,15 +167,14 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
 
 Status ValueLogSegment::CutAt(uint64_t address) {
   MS_CHECK_MSG(!compacted() && begin() < address, path_);
-  MS_RETURN_IF_ERROR(compressed() ? content_->Truncate(address - begin())
-                                  : file_->Truncate(address - begin()));
+  MS_RETURN_IF_ERROR(content_->Truncate(address - begin()));
   // Sync the truncation. Otherwise a crash could bring back the removed bytes, and this segment
   // would then overlap the next segment's addresses.
   return Sync();
 }
 
 Status ValueLogSegment::Append(std::span<const NewRecord* const> records, std::string* scratch) {
-  MS_CHECK(appendable());
+  MS_CHECK(!compacted());
   if (file_ == nullptr) {
     MS_RETURN_IF_ERROR(OpenFile(path_, OpenMode::kCreate));
   }
@@ -246,7 +248,7 @@ Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogS
                                        std::span<const Extent> live,
                                        Index flushed,
                                        const WorkControl& control) {
-  MS_CHECK(compacted() && compressed() && file_ == nullptr);
+  MS_CHECK(compacted() && file_ == nullptr);
   addresses_.reserve(live.size());
   offsets_.reserve(live.size() + 1);
   const std::string unfinished = dir_.path + "/" + kUnfinishedName;
@@ -288,18 +290,17 @@ std::optional<uint64_t> ValueLogSegment::OffsetOf(Extent extent) const {
 }
 
 Status ValueLogSegment::ReadAt(uint64_t offset, size_t length, std::string* out) const {
-  return compressed() ? content_->ReadAt(offset, length, out) : file_->ReadAt(offset, length, out);
+  return content_->ReadAt(offset, length, out);
 }
 
 void ValueLogSegment::Prefetch(uint64_t offset, size_t length) const {
-  compressed() ? content_->Prefetch(offset, length) : file_->Prefetch(offset, length);
+  content_->Prefetch(offset, length);
 }
 
 StatusOr<std::string_view> ValueLogSegment::Read(uint64_t offset,
                                                  size_t length,
                                                  CompressedFile::Reader& reader) const {
-  StatusOr<std::string_view> read =
-      compressed() ? reader.Read(*content_, offset, length) : reader.Read(*file_, offset, length);
+  StatusOr<std::string_view> read = reader.Read(*content_, offset, length);
   if (read.ok() || reader.cached_only()) {
     return read;
   }

@@ -6,8 +6,7 @@
 // - A "compacted" segment is written by garbage collection. It holds only the live records,
 //   followed by a table that maps addresses to offsets.
 //
-// A segment is stored in a CompressedFile, and offsets refer to the uncompressed content. Segments
-// of format 3 are plain files instead. They are read and truncated, but never written.
+// A segment is stored in a CompressedFile, and offsets refer to the uncompressed content.
 //
 // Threads     Calls of Append(), Finish() and Sync() must not overlap. The const methods are
 //             thread-safe for records that have already been appended.
@@ -52,15 +51,17 @@ struct ValueLogDir {
 
 // What the file name of a segment says about it.
 struct SegmentName {
-  uint64_t begin = 0;      // The first address.
-  uint64_t end = 0;        // The end address of a compacted segment. 0 for any other segment.
-  bool compressed = true;  // False for a segment of format 3.
+  uint64_t begin = 0;  // The first address.
+  uint64_t end = 0;    // The end address of a compacted segment. 0 for any other segment.
 };
 
 class ValueLogSegment {
  public:
   // Parses a segment's file name. Returns nullopt if `name` is not the name of a segment.
   static std::optional<SegmentName> ParseName(std::string_view name);
+  // Returns true if `name` is that of an uncompressed segment, which lacks the ".z". Only versions
+  // before 0.4.0 wrote such segments, and this version cannot read them.
+  static bool IsUncompressedName(std::string_view name);
   // The temporary name of a segment file while garbage collection is writing it.
   static constexpr char kUnfinishedName[] = "packing.tmp";
 
@@ -77,9 +78,9 @@ class ValueLogSegment {
   // Append(), even if it ends at `address`. REQUIRES: !compacted().
   Status CutAt(uint64_t address);
   // Writes consecutive records without syncing them. The first call creates the file. `scratch` is
-  // a reusable buffer. REQUIRES: appendable().
+  // a reusable buffer. REQUIRES: !compacted().
   Status Append(std::span<const NewRecord* const> records, std::string* scratch);
-  // Completes the file after the last Append(), without syncing it. REQUIRES: appendable().
+  // Completes the file after the last Append(), without syncing it. REQUIRES: !compacted().
   Status Finish() { return content_->Finish(); }
   // Makes the appended records durable.
   Status Sync() { return file_->DataSync(); }
@@ -96,16 +97,12 @@ class ValueLogSegment {
 
   uint64_t begin() const { return named_.begin; }
   bool compacted() const { return named_.end != 0; }
-  bool compressed() const { return named_.compressed; }
-  bool appendable() const { return compressed() && !compacted(); }
   const std::string& path() const { return path_; }
   // Returns the uncompressed size of the segment's records, including their headers. Pass the
   // segment's end address as `end`, because only a compacted segment knows its own end.
   uint64_t BytesUpTo(uint64_t end) const { return compacted() ? offsets_.back() : end - begin(); }
   // Returns the disk space that those records take. REQUIRES: the segment has a file.
-  uint64_t StoredBytesUpTo(uint64_t end) const {
-    return compressed() ? content_->stored_bytes() : BytesUpTo(end);
-  }
+  uint64_t stored_bytes() const { return content_->stored_bytes(); }
   // Returns the offset at which the address range `extent` starts. Returns nullopt if garbage
   // collection has removed any part of that range.
   std::optional<uint64_t> OffsetOf(Extent extent) const;
@@ -142,7 +139,7 @@ class ValueLogSegment {
   const SegmentName named_;
   const std::string path_;
   std::unique_ptr<File> file_;
-  std::optional<CompressedFile> content_;  // Set together with file_, if compressed().
+  std::optional<CompressedFile> content_;  // Set together with file_.
   // A table that maps value log addresses to offsets. Only a segment written by garbage
   // collection needs it, because such a segment stores only some ranges of addresses. The i-th
   // range starts at address addresses_[i], and occupies the offsets [offsets_[i], offsets_[i +

@@ -58,8 +58,8 @@ struct LogOptions {
   // The directory of the sync marks, two small files that record how far the WAL has been synced
   // (sync_mark.h). Empty for a WAL without such files, such as one written by etcd.
   std::string marks_dir{};
-  // If true, large entries are compressed on disk (entry_codec.h). Neither etcd nor a Mainstay that
-  // knows only format 3 can read such a WAL. Reading does not depend on this option.
+  // If true, large entries are compressed on disk (entry_codec.h). etcd cannot read such a WAL.
+  // Reading does not depend on this option.
   bool compress_entries = false;
   // If the entries that recovery finds have more data than this, it stays on disk (see
   // Contents::read).

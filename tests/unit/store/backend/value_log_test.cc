@@ -140,33 +140,15 @@ TEST(ValueLogTest, SurvivesPowerCutsAndFailedCalls) {
   EXPECT_GT(delta_blocks, 100U);
 }
 
-TEST(ValueLogTest, ASegmentOfFormat3IsReadAsItIsUntilADefragmentationCompressesIt) {
-  constexpr char kOldPath[] = "/store/0000000000000000.rec";
-  for (uint64_t step = 1; step <= 30; ++step) {
-    SCOPED_TRACE(step);
-    ModeledLog m(step);
-    const std::string record(5000, 'v');
-    std::string stored(kRecordHeaderBytes, '\0');
-    StoreLE<uint32_t>(stored.data(), 5000);
-    StoreLE(&stored[4], Crc32c(record) ^ static_cast<uint32_t>(7 * 0x9E3779B97F4A7C15 >> 32));
-    stored += record;
-    m.disk.SetContent(kOldPath, stored + "a record that was never flushed");
-    m.durable = {{{0, record}}, stored.size(), Index(1)};
-    ASSERT_EQ(m.Open(), absl::OkStatus());
-    m.Append(10);
-    ASSERT_EQ(m.Flush(), absl::OkStatus());
-    EXPECT_EQ(m.disk.Content(kOldPath), stored);
-
-    m.disk.PowerOffAt(m.disk.steps() + step);
-    EXPECT_TRUE(m.CollectGarbage(true).ok() || !m.disk.powered());
-    m.disk.PowerOffAt(0);
-    m.disk.PowerOff();
-    m.disk.PowerOn(static_cast<sim::Survival>(step % 5), m.random);
-    ASSERT_EQ(m.Open(), absl::OkStatus());
-    ASSERT_EQ(m.CollectGarbage(true), absl::OkStatus());
-    EXPECT_FALSE(m.disk.Exists(kOldPath));
-    EXPECT_LT(m.log->stored_bytes(), 500U);
-    EXPECT_EQ(m.Open(), absl::OkStatus());
+TEST(ValueLogTest, AnUncompressedSegmentIsRefusedAndLeftUntouched) {
+  for (const std::string name : {"0000000000000000.rec", "0000000000000000-0000000000000007.rec"}) {
+    SCOPED_TRACE(name);
+    ModeledLog m(1);
+    m.disk.SetContent("/store/" + name, "records");
+    m.durable = {{}, 7, Index(1)};
+    const Status refused = m.Open();
+    EXPECT_TRUE(absl::IsFailedPrecondition(refused)) << refused;
+    EXPECT_EQ(m.disk.Content("/store/" + name), "records");
   }
 }
 
