@@ -23,8 +23,6 @@
 #include "member/apply/write_origin.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/request/entry_codec.h"
-#include "store/snapshot/bolt_reader.h"
-#include "store/snapshot/buckets.h"
 
 namespace mainstay::backup {
 namespace {

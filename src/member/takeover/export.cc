@@ -23,7 +23,6 @@
 #include "member/datadir/non_key_state.h"
 #include "member/datadir/restore.h"
 #include "member/datadir/split_marks.h"
-#include "member/request/alarms.h"
 #include "member/request/entry_codec.h"
 #include "member/request/request_kinds.h"
 #include "member/space/quota_table.h"

@@ -1,7 +1,6 @@
 #include "store/snapshot/export.h"
 
 #include <optional>
-#include <type_traits>
 #include <utility>
 
 #include "base/common/check.h"
