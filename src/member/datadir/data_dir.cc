@@ -295,18 +295,15 @@ bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
          log->hard_state.term == Term(0);
 }
 
-// Fails if `dir`/member.id names a format that this version no longer opens.
+// Fails if `dir`/member.id names a format that is older than kDataDirFormat.
 Status CheckFormat(FileSystem& files, const std::string& dir) {
   const std::optional<unsigned> format = OldFormatOf(files, dir);
   if (!format) {
     return absl::OkStatus();
   }
-  if (*format < kPreviousDataDirFormat) {
-    return mvcc::UnreleasedFormatError();
-  }
   return FailedPrecondition(
-      fmt::format("{} says format {}, which this version of Mainstay no longer opens; run the "
-                  "member with Mainstay 0.3.0 first, which upgrades the directory",
+      fmt::format("{} says format {}; it was written by a Mainstay older than 0.4.0, which is not "
+                  "supported",
                   dir + kMemberIdFile, *format));
 }
 
@@ -342,10 +339,7 @@ Status FindStore(FileSystem& files, DataDir* dir) {
   }
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
   if (owner) {
-    // The store's copy can name an outdated format, so it counts only if the other copy is lost.
-    if (!dir->identity) {
-      MS_RETURN_IF_ERROR(CheckFormat(files, dir->store));
-    }
+    MS_RETURN_IF_ERROR(CheckFormat(files, dir->store));
     MS_RETURN_IF_ERROR(CheckIdentity(*dir, dir->store, *owner));
     dir->identity = owner;
   }
@@ -470,7 +464,7 @@ Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& 
   MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
   for (const std::string& directory : {dir.store, dir.member}) {
     MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, directory));
-    if (!found || OldFormatOf(files, directory)) {
+    if (!found) {
       MS_RETURN_IF_ERROR(WriteMemberId(files, directory, identity));
     }
   }

@@ -18,16 +18,10 @@ std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDir
   return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
 }
 
-// Returns true if `text` ends with the checksum that it would have in a format that this version
-// knows.
-bool HasChecksumOfKnownFormat(std::string_view text, const LogIdentity& identity) {
-  for (unsigned format = kPreviousDataDirFormat; format <= kDataDirFormat; ++format) {
-    if (const std::string known = MemberIdText(identity, format);
-        text.ends_with(known.substr(known.rfind(' ')))) {
-      return true;
-    }
-  }
-  return false;
+// Returns true if `text` ends with the checksum that it would have in the current format.
+bool HasChecksumOfCurrentFormat(std::string_view text, const LogIdentity& identity) {
+  const std::string current = MemberIdText(identity);
+  return text.ends_with(current.substr(current.rfind(' ')));
 }
 
 }  // namespace
@@ -46,9 +40,9 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
   // A format number that is too high means either a newer Mainstay version or a corrupted digit. To
-  // tell them apart, rebuild the line with each known format number. If the file's checksum matches
-  // a rebuilt line, the digit was corrupted. If not, report the newer format.
-  if (newer && !HasChecksumOfKnownFormat(*text, identity)) {
+  // tell them apart, rebuild the line with the current format number. If the file's checksum matches
+  // the rebuilt line, the digit was corrupted. If not, report the newer format.
+  if (newer && !HasChecksumOfCurrentFormat(*text, identity)) {
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
                     "the newer version that wrote it",

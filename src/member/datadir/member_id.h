@@ -23,8 +23,6 @@ inline constexpr char kMemberIdFile[] = "/member.id";
 inline constexpr char kDirectoryIdFile[] = "/directory.id";
 // The version number of the data directory's format that this version writes.
 inline constexpr unsigned kDataDirFormat = 4;
-// The format that Mainstay 0.3.0 upgrades. It may leave this number in the store's copy of the file.
-inline constexpr unsigned kPreviousDataDirFormat = 3;
 
 // The member ID, the cluster ID and a random instance number. Startup compares the copies, so that
 // a WAL or store from another directory is never combined with this one.

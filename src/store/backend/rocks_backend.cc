@@ -648,11 +648,6 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return checked;
   }
   Status VerifyTable(const rocksdb::LiveFileMetaData& file, const WorkControl& control) const {
-    if (file.file_checksum == rocksdb::kUnknownFileChecksum) {
-      // Accept the file unchecked. Older Mainstay versions wrote table files without a whole-file
-      // checksum.
-      return absl::OkStatus();
-    }
     const std::string path = file.directory + "/" + file.relative_filename;
     const StatusOr<std::unique_ptr<File>> in = environment_.files.Open(path, OpenMode::kRead);
     if (!in.ok()) {

@@ -7,10 +7,8 @@ import base64
 import contextlib
 import http.client
 import os
-import pathlib
 import random
 import shutil
-import tarfile
 
 from tests.harness import (
     TestCase,
@@ -456,63 +454,24 @@ class DiskFaultTest(TestCase):
         # If assertEqual() failed, it would compute a diff of the 1 MB key.
         self.assertTrue(member.contents() == written, 'the contents differ from what was written')
 
-    def member_with_format_3_directory(self):
-        """The archive was made after a kill -9. It has stored0..2 in the store and logged0..2 only
-        in the WAL.
-        """
-        (member,) = self.cluster(1).members
-        with tarfile.open(pathlib.Path(__file__).with_name('format3.tar.gz')) as archive:
-            archive.extractall(member.dir)
-        return member
+    def test_a_directory_of_an_older_format_is_rejected_and_left_untouched(self):
+        member = self.member()
+        member.kill()
+        for path in member.dir.rglob('member.id'):
+            line = path.read_text().split(' crc ')[0].replace('format 4 ', 'format 3 ')
+            checksum = crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF
+            path.write_text(f'{line} crc {checksum:08x}\n')
+        refusal = 'says format 3; it was written by a Mainstay older than 0.4.0'
 
-    def set_format(self, path, number):
-        line = path.read_text().split(' crc ')[0].replace('format 3 ', f'format {number} ')
-        path.write_text(f'{line} crc {crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF:08x}\n')
+        def assert_rejected():
+            before = files(member.dir)
+            self.assertIn(refusal, member.startup_error())
+            self.assertEqual(files(member.dir), before)
 
-    def test_a_directory_that_was_upgraded_from_format_3_opens(self):
-        member = self.member_with_format_3_directory()
-        # Mainstay 0.3.0 converts no data, and may raise the number in only this copy.
-        self.set_format(member.dir / 'member' / 'member.id', 4)
-        before = files(member.dir)
-        self.assertEqual(
-            check_output('mainstayutl', 'snapshot', 'get', member.dir, 'logged2').split(),
-            ['logged2', 'v' * 100],
-        )
-        self.assertEqual(files(member.dir), before)
-        for _ in range(2):
-            member.start()
-            self.assertEqual(member.contents(), pairs('stored', 3) | pairs('logged', 3))
-            member.kill()
-        self.assertEqual(self.formats(member), {'member.id': '4', 'store/member.id': '4'})
-
-    def formats(self, member):
-        """Returns the format number in each copy of member.id."""
-        root = member.dir / 'member'
-        return {
-            str(path.relative_to(root)): path.read_text().split()[1]
-            for path in root.rglob('member.id')
-        }
-
-    def assert_rejected(self, member, message):
-        before = files(member.dir)
-        self.assertIn(message, member.startup_error())
-        self.assertEqual(files(member.dir), before)
-
-    def test_a_directory_of_format_3_is_rejected_and_left_untouched(self):
-        member = self.member_with_format_3_directory()
-        advice = 'run the member with Mainstay 0.3.0 first'
-        self.assert_rejected(member, advice)
-        self.assertIn(advice, run('mainstayutl', 'defrag', '--data-dir', member.dir).stderr)
-        (member.dir / 'member' / 'member.id').unlink()
-        self.assert_rejected(member, advice)
-
-    def test_a_directory_that_declares_format_1_or_2_is_rejected_and_left_untouched(self):
-        for number in 1, 2:
-            with self.subTest(format=number):
-                member = self.member_with_format_3_directory()
-                for path in member.dir.rglob('member.id'):
-                    self.set_format(path, number)
-                self.assert_rejected(member, 'was never released')
+        assert_rejected()
+        self.assertIn(refusal, run('mainstayutl', 'defrag', '--data-dir', member.dir).stderr)
+        (member.dir / 'member' / 'member.id').unlink()  # Only the store's copy is left.
+        assert_rejected()
 
 
 if __name__ == '__main__':

@@ -234,20 +234,20 @@ TEST_F(DataDirTest, NewerFormatIsRejected) {
   EXPECT_NE(OpenError().find("says format 5"), std::string::npos) << OpenError();
 }
 
-TEST_F(DataDirTest, Format2IsRejectedUnlessItWasUpgraded) {
+TEST_F(DataDirTest, OlderFormatIsRejectedInEitherCopy) {
   const std::string member = options_.data_dir + "/member";
   const LogIdentity identity{MemberId(1), ClusterId(2), 3};
-  const std::string line = LineWithChecksum("format 2 " + identity.ToString());
+  const std::string line = LineWithChecksum("format 3 " + identity.ToString());
   Touch(member + "/wal/0.wal");
   Touch(member + "/store/CURRENT");
   ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, line).ok());
   ASSERT_TRUE(WriteFileAtomically(files_, member + "/store" + kMemberIdFile, line).ok());
   const std::vector<std::string> before = files_.List(member).value();
-  EXPECT_NE(OpenError().find("was never released"), std::string::npos) << OpenError();
+  EXPECT_NE(OpenError().find("member/member.id says format 3"), std::string::npos) << OpenError();
   EXPECT_EQ(files_.List(member).value(), before);
-  // Imitate a directory that was upgraded from format 2. The upgrade rewrote member/member.id, but
-  // left the old format number in member/store/member.id. Such a directory must be accepted.
   ASSERT_TRUE(WriteMemberId(files_, member, identity).ok());
+  EXPECT_NE(OpenError().find("store/member.id says format 3"), std::string::npos) << OpenError();
+  ASSERT_TRUE(WriteMemberId(files_, member + "/store", identity).ok());
   EXPECT_EQ(OpenDataDir(files_, options_).value().identity, identity);
 }
 
@@ -255,12 +255,10 @@ TEST_F(DataDirTest, FlippedBitIsNotMistakenForANewerFormat) {
   const std::string member = options_.data_dir + "/member";
   Touch(member + kMemberIdFile);
   const LogIdentity identity{MemberId(1), ClusterId(2), 3};
-  for (const char* format : {"format 3 ", "format 4 "}) {
-    std::string text = LineWithChecksum(format + identity.ToString());
-    text[text.find(' ') + 1] |= format[7] == '3' ? 4 : 2;
-    ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, text).ok());
-    EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt) << text;
-  }
+  std::string text = LineWithChecksum("format 4 " + identity.ToString());
+  text[text.find(' ') + 1] |= 2;
+  ASSERT_TRUE(WriteFileAtomically(files_, member + kMemberIdFile, text).ok());
+  EXPECT_EQ(ReadMemberId(files_, member).value(), std::nullopt) << text;
 }
 
 TEST_F(DataDirTest, KeepsStoreCopiesMadeByAnOperator) {
