@@ -27,10 +27,6 @@ constexpr int kDelayRoundsPerRank = 2;
 // miss proves nothing, because the WAL is empty right after a snapshot is installed.
 constexpr int kForeignChangesMax = 3;
 
-// The value of --backup-log-every to assume for a backup lease from an older Mainstay, which did
-// not record the flag. It equals the flag's default.
-constexpr int64_t kAssumedLogEveryMs = 5000;
-
 // Returns how unsuitable the member that wrote `record` is for writing the backups. 0 means
 // suitable. 1 means that the member would prefer another member to write them. 2 means that the
 // member would leave a gap in the archived WAL.
@@ -51,10 +47,10 @@ StatusOr<BackupLeaseRecord> ParseBackupLease(const Archive& archive, const Store
       .gap = json["gap"].Bool(),
       .revision = json["revision"].Signed(),
       .keys = json["keys"].Signed(),
-      .log_every = std::chrono::milliseconds(
-          json["log_every_ms"].exists() ? json["log_every_ms"].Signed() : kAssumedLogEveryMs),
+      .log_every = std::chrono::milliseconds(json["log_every_ms"].Signed()),
       .lineage = LineageFromJson(json["history"])};
-  if (!json.ok()) {
+  // A missing interval must not be read as 0, which would mean that the WAL is not archived.
+  if (!json.ok() || !json["log_every_ms"].exists()) {
     return DataLoss(stored.name + " is damaged");
   }
   return out;

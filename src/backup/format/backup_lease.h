@@ -44,7 +44,7 @@ struct BackupLeaseRecord {
   // True if the WAL of `member` lacks the entries right after `saved`, so the archived WAL would
   // get a gap. A member that still has those entries should take over writing the backups.
   bool gap = false;
-  int64_t revision = 0;  // The revision at `point`, or 0 if an older Mainstay wrote the record.
+  int64_t revision = 0;  // The revision at `point`, or 0 if it is unknown.
   int64_t keys = 0;
   // The value of --backup-log-every, or 0 if the WAL is not archived.
   std::chrono::milliseconds log_every{0};

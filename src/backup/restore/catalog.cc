@@ -212,7 +212,7 @@ std::string HowItBegan(const std::optional<LineageRecord>& record) {
   const Lineage& lineage = record->lineage;
   std::string out(NameOf(lineage.start));
   if (lineage.start == LineageStart::kInherited) {
-    out += " from etcd or an older Mainstay";
+    out += " from etcd";
   } else if (lineage.parent != 0) {
     out += " from lineage " + LineageName(lineage.parent);
   } else if (lineage.start == LineageStart::kRestored) {
@@ -319,7 +319,7 @@ std::string DescribeLineage(const StoredLineage& lineage) {
   if (lineage.keys) {
     // Tell the operator if the key count comes from the newest backup and may be outdated. A
     // current count comes from the backup lease, a status file that the cluster rewrites every few
-    // seconds. An older Mainstay wrote neither the count nor `revision` to that file.
+    // seconds.
     const bool current = lineage.lease && lineage.lease->revision != 0;
     out += fmt::format("; {} keys{}", *lineage.keys, current ? "" : " in the newest backup");
   }

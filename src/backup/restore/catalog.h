@@ -26,7 +26,7 @@ struct StoredLineage {
   // The ID by which the flag --lineage selects this directory. Normally this is the lineage ID. If
   // the lineage ID is missing or another directory shares it, this field is dir.id().
   uint64_t id = 0;
-  std::optional<LineageRecord> record{};     // Absent if an older Mainstay wrote the directory.
+  std::optional<LineageRecord> record{};     // Absent if no lease or manifest supplies it.
   std::optional<BackupLeaseRecord> lease{};  // Absent if the backup lease is missing or unreadable.
   std::vector<Label> backups{};
   Label end{};  // The last backup or WAL segment. If there is none, `end.timeline` is 0.

@@ -18,8 +18,7 @@ namespace mainstay {
 
 // How a cluster's lineage began.
 enum class LineageStart : uint8_t {
-  // The start is unknown, because the data was first written by etcd or by an early Mainstay
-  // version.
+  // The start is unknown, because the data was first written by etcd.
   kInherited,
   kBootstrapped,
   kRestored,

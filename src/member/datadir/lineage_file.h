@@ -33,8 +33,8 @@ struct StoredLineage {
   // restore. Suppose that A, B and C are restored and serve, and A crashes before its store records
   // that. After the restart, B says that it has served, but A's member list does not show it. A
   // member that was left out of the restore would look the same. So A trusts these peers until its
-  // list shows that a quorum has served. The set is nullopt if the member was not restored, is
-  // still unused, or first ran an older version.
+  // list shows that a quorum has served. The set is nullopt if the member was not restored, or is
+  // still unused.
   std::optional<std::set<MemberId>> first_peers = std::nullopt;
   // The hexadecimal IDs of the rival lineages that this member has met while serving, oldest first.
   // A serving cluster does not stop for a restore that began beside it. The list keeps a restart

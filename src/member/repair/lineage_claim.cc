@@ -99,7 +99,7 @@ std::string DescribeLineage(const Lineage& lineage) {
   const std::string id =
       lineage.id == 0 ? "no lineage ID yet" : fmt::format("lineage {:016x}", lineage.id);
   if (lineage.start == LineageStart::kInherited) {
-    return id + ", and its cluster began under etcd or an older Mainstay";
+    return id + ", and its cluster began under etcd";
   }
   return fmt::format("{}, {} from {}", id, NameOf(lineage.start),
                      lineage.origin.empty() ? "a snapshot" : lineage.origin);

@@ -49,7 +49,7 @@ TEST_F(BackupArchiveTest, RestoreDoesNotUseOrDeleteAnExistingPath) {
   }
 }
 
-TEST_F(BackupArchiveTest, AnOlderVersionsLineageDoesNotEndAtItsLastBackup) {
+TEST_F(BackupArchiveTest, ALineageWithoutAnIdDoesNotEndAtItsLastBackup) {
   const Label first = AddBackup(1, 1h);
   ASSERT_EQ(archive_.WriteSegment(
                 {.label = {1, 2, 2h, 101, 2}, .before = {1}, .entries = {{Term(1), Index(2)}}}),

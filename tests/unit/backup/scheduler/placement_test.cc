@@ -64,8 +64,8 @@ class FakeMember : public MemberSource {
 class BackupMemberTest : public BackupArchiveTest {
  protected:
   LogHead Head() { return *FindLogHead(member_, member_.Pin(), {}, env_, {}); }
-  // Archives two WAL entries of `member_` into a backup directory of the kind that older Mainstay
-  // versions wrote. Such a directory is not named after a lineage ID.
+  // Archives two WAL entries of `member_` into a backup directory that is not named after a
+  // lineage ID. A cluster creates such a directory if it makes backups before it has that ID.
   void SetUp() override {
     member_.Append(1, 2);
     ASSERT_TRUE(archiver_.Resume(Head(), {}, false)->ready);
@@ -88,7 +88,7 @@ class BackupMemberTest : public BackupArchiveTest {
   bool waited_ = false;
 };
 
-TEST_F(BackupMemberTest, ReusingAnOlderVersionsDirectoryNeedsAnInheritedLineageAndMatchingWal) {
+TEST_F(BackupMemberTest, ReusingADirectoryWithoutAnIdNeedsAnInheritedLineageAndMatchingWal) {
   member_.Append(1, 3);
   for (const uint64_t id : {0u, 7u}) {
     member_.own_lineage.id = id;
