@@ -58,7 +58,7 @@ struct HardState {
   friend bool operator==(const HardState&, const HardState&) = default;
 };
 
-// The random ID of a data directory. It is 0 for a member that runs etcd or Mainstay 0.3.0.
+// The random ID of a data directory. It is 0 for a member that runs etcd.
 using DirectoryId = uint64_t;
 
 // Records which data directory holds a member's place in the cluster. See places.cc.

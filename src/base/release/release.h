@@ -5,7 +5,7 @@
 
 namespace mainstay::release {
 
-// The release version, such as "0.3.0". It is set by project() in the top-level CMakeLists.txt.
+// The release version, such as "0.4.0". It is set by project() in the top-level CMakeLists.txt.
 extern const char kVersion[];
 // The commit hash as 12 hex digits, followed by "-dirty" if there were uncommitted changes. It is
 // "unknown" if the source tree was not a Git checkout.

@@ -63,7 +63,6 @@ struct LatestReport {
   // True if `report` is at most a few election timeouts old. Only then does its free space count.
   bool recent = false;
   // True if the member has opened a stream without Mainstay's headers. Silence never sets this field.
-  // Neither does Mainstay 0.3.0, which has the space rules but sends no reports.
   bool runs_etcd = false;
 };
 

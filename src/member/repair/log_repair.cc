@@ -184,8 +184,8 @@ Status LogRepair::OnConflict(raft::Conflict conflict) {
       c_.self.value());
   if (conflict == raft::Conflict::kLeaderLacksPlaces) {
     return FailedPrecondition(fmt::format(
-        "member {0:x} has lost data, and cannot safely rejoin under a leader that runs etcd or "
-        "Mainstay 0.3.0. Run `mainstayctl member remove {0:x}` and `mainstayctl member add`, move "
+        "member {0:x} has lost data, and cannot safely rejoin under a leader that runs etcd. "
+        "Run `mainstayctl member remove {0:x}` and `mainstayctl member add`, move "
         "{1} away, and start with the flags that `member add` prints",
         c_.self.value(), c_.options.data_dir));
   }

@@ -67,7 +67,7 @@ raft::Message StampSender::NewBatch(uint64_t sequence) const {
   stamp.set_session(session_);
   stamp.set_sequence(sequence);
   stamp.set_settled_below(settled_below_);
-  // The term also makes a receiver drop the batch if it has been replaced by etcd or by 0.3.0.
+  // The term also makes a receiver drop the batch if it has been replaced by etcd.
   return {.type = raft::MessageType::kProp,
           .to = c_.core.leader(),
           .from = c_.self,

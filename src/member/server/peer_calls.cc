@@ -210,7 +210,7 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   }
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
-  // Only etcd and Mainstay 0.3.0 ask for the keys.
+  // Only etcd asks for the keys.
   const auto write = [&boot = member.boot, id, keys](const Reply& reply) -> CallResponse {
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
     const auto attached = boot.store->View().KeysOfLease(id, {}, keys ? SIZE_MAX : 0);
@@ -240,11 +240,9 @@ void ServeDowngradeEnabled(Components& member, PeerCall call) {
 }
 
 void ServeQuotaVersion(Components& member, PeerCall call) {
-  // Without these names, a 0.3.0 member would stop the Leases of Kubernetes in a full store.
-  const std::vector<std::string> features{"space-rules", "quota-table"};
   const uint64_t version = member.space.quota_table()->version;
-  call.respond({kHttpOk, transport::kJsonBody,
-                JsonObject().Add("features", features).Add("quota-version", version).Finish()});
+  call.respond(
+      {kHttpOk, transport::kJsonBody, JsonObject().Add("quota-version", version).Finish()});
 }
 
 void ServeLineage(Components& member, PeerCall call) {

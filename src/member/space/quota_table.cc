@@ -73,7 +73,8 @@ StatusOr<QuotaTable> DecodeQuotaTable(std::string_view text) {
 }
 
 Buffer EncodeQuotaChange(QuotaTable edited) {
-  // Mainstay 0.3.0 may store an empty table as version 1, which every change must supersede.
+  // The first table has version 2, as in Mainstay 0.4.0. Two concurrent changes of one table must
+  // get the same version, so that only the first is applied, whichever release proposes them.
   edited.version = std::max<uint64_t>(edited.version + 1, 2);
   return EncodeQuotaRequest(kChangeMark, edited);
 }

@@ -63,7 +63,7 @@ inline constexpr uint64_t kDefaultCatchUpEntries = 5000;
 // A member's settings. Most fields correspond to the flag of the same name.
 struct Options {
   std::string name = "default";
-  std::string release_version;  // Mainstay's own version, such as "0.3.0". It has no flag.
+  std::string release_version;  // Mainstay's own version, such as "0.4.0". It has no flag.
   std::string data_dir;
   std::string wal_dir;  // If empty, <data_dir>/member/wal is used.
   // The members with which a new cluster is bootstrapped. The list must include this member's

@@ -97,8 +97,8 @@ struct Change {
 class Cluster {
  public:
   struct Options {
-    // The limit for a change that names none, because etcd or Mainstay 0.3.0 has proposed it. Those
-    // commit a surplus learner, and expect every member to reject it by its own --max-learners.
+    // The limit for a change that names none, because etcd has proposed it. etcd commits a
+    // surplus learner, and expects every member to reject it by its own --max-learners.
     int learners_max = 1;
   };
   explicit Cluster(Options options);

@@ -10,7 +10,7 @@ import (
 	"mainstay/tests/harness/cluster"
 )
 
-// describeBinaries returns the name and version of each server binary, such as "etcd 3.7.4" or "Mainstay 0.3.0 (COMMIT)".
+// describeBinaries returns the name and version of each server binary, such as "etcd 3.7.4" or "Mainstay 0.4.0 (COMMIT)".
 func describeBinaries(binaries ...string) (map[string]string, error) {
 	kinds := map[string]string{}
 	for _, binary := range binaries {

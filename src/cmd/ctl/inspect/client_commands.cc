@@ -107,7 +107,7 @@ std::string IssuersText(const Session& session, const ClientsResponse& response)
 int64_t SelectedConnections(const ClientsResponse& response, std::string_view issuer) {
   int64_t total = 0;
   for (const ClientsResponse::MemberTotal& member : response.totals()) {
-    if (issuer.empty() || !member.reports_issuers()) {
+    if (issuer.empty()) {
       total += member.connections();
       continue;
     }

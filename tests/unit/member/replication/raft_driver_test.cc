@@ -537,8 +537,8 @@ TEST_F(StampTest, BatchIsNotRepeatedAfterItsDeadline) {
 
 TEST_F(StampTest, ProposalToALeaderThatIgnoresStampsIsNeverRepeated) {
   Follow(1);
-  // Mainstay 0.3.0 announces its own form of stamps in `reject_hint`.
-  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(2), .reject_hint = Index(1)};
+  // The heartbeat of an etcd leader has no extension.
+  heartbeat_ = {.type = Type::kHeartbeat, .term = Term(2)};
   Follow(1);
   Propose(1);
   EXPECT_EQ(Forwarded().at(0).term, Term(0));

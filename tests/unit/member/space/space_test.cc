@@ -22,10 +22,9 @@ TEST(PrefixQuotaTest, WildcardMatchesExactlyOnePathComponent) {
   EXPECT_EQ(PrefixQuota{"job"}.Match("jobs"), "job");
 }
 
-// Mainstay 0.3.0 may have stored these fields.
 TEST(PrefixQuotaTest, UnknownFieldsOfATableAreIgnored) {
   const char* const text = R"({"version":2,"quotas":[{"pattern":"a","keys":1}],)"
-                           R"("old-keys":["__mainstay/quota/a"],"old-revision":4})";
+                           R"("unknown-list":["a"],"unknown-number":4})";
   EXPECT_EQ(DecodeQuotaTable(text).value().quotas.size(), 1U);
 }
 

@@ -72,7 +72,7 @@ class DoctorTest : public ::testing::Test {
     MemberReport& status = *facts_.status.add_members();
     status.set_id(id);
     status.set_name("m" + std::to_string(id));
-    status.set_version("Mainstay 0.3.0");
+    status.set_version("Mainstay 0.4.0");
     status.set_quota_bytes(1000 * kMegabyte);
     status.set_certificate_expiry(kNow + 100 * kDay);
     status.set_last_backup(kNow - 10 * kMinute);
@@ -171,7 +171,7 @@ TEST_F(DoctorTest, TheWorstFindingDecidesTheVerdict) {
   facts_.clients = absl::UnavailableError("down");
   EXPECT_EQ(Examine(facts_).verdict(), "unknown");
   status(3).set_version("etcd 3.7.4");
-  EXPECT_EQ(Check("versions"), "warning: Mainstay 0.3.0 on m1, m2; etcd 3.7.4 on m3");
+  EXPECT_EQ(Check("versions"), "warning: Mainstay 0.4.0 on m1, m2; etcd 3.7.4 on m3");
   EXPECT_EQ(Examine(facts_).verdict(), "warning");
   facts_.status.add_alarms("NOSPACE on m1");
   EXPECT_EQ(Examine(facts_).verdict(), "failure");
