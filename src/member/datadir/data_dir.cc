@@ -18,7 +18,6 @@
 #include "member/datadir/ballast.h"
 #include "store/backend/value_log_segment.h"
 #include "store/membership/member.h"
-#include "store/mvcc/store.h"
 #include "store/wal/wal.h"
 
 namespace mainstay::member {
