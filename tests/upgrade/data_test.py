@@ -1,11 +1,13 @@
 """Usage: MAINSTAY_OLD_BIN=DIR data_test.py BIN_DIR [TEST...]
 
-Tests that this version reads the data directories, snapshots and backups of the release in MAINSTAY_OLD_BIN,
-and that the command-line client of each works with the members of the other. tools/dev upgrade_tests runs this script.
+Tests that this version reads the data directories, snapshots and backups of the release in
+MAINSTAY_OLD_BIN, and that the command-line client of each works with the members of the other.
+tools/dev upgrade_tests runs this script.
 """
 
 import os
 import pathlib
+import re
 import signal
 
 from tests.harness import TestCase, binary, check_output, encode, main, run, wait_until
@@ -15,6 +17,7 @@ from tests.harness.member_state import describe, disarm, write_history
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve()
 # This value is large enough to be compressed in the WAL, the value log and on peer links.
 LARGE = ''.join(f'line {n}\n' for n in range(5000))
+STATE_DIFFERS = 'the revision, the compacted revision or the hash of the keys differs'
 
 
 def new():
@@ -22,15 +25,47 @@ def new():
 
 
 def switch(member, binaries, how=signal.SIGKILL):
-    """Ends the member with the signal `how`, and starts it with the server in the directory `binaries`."""
+    """Ends the member with the signal `how`, and starts it with the server in `binaries`."""
     member.kill(how)
     member.binary = binaries / 'mainstay'
     member.start()
 
 
+def commit_of(binaries):
+    """Returns the commit from which the server in the directory `binaries` was built."""
+    return re.search(r'Git SHA: (\S+)', check_output(binaries / 'mainstay', '--version'))[1]
+
+
+def old_ctl(member, *arguments):
+    """Runs the old release's mainstayctl, which must succeed."""
+    check_output(OLD / 'mainstayctl', '--endpoints', member.address, *arguments)
+
+
+def wait_until_quota_refuses(member, key):
+    """Waits until a prefix quota makes `member` refuse to create `key`."""
+
+    def is_refused():
+        # An earlier attempt may have created the key before the member knew the prefix's usage.
+        member.call('kv/deleterange', {'key': encode(key)})
+        _, response = member.post('kv/put', {'key': encode(key)})
+        return 'quota' in response
+
+    wait_until(is_refused, member.cluster.logs)
+
+
+def wait_for_output(binaries, member, command, expected):
+    """Repeats a command of the mainstayctl in `binaries` until it prints `expected`."""
+
+    def output():
+        done = run(binaries / 'mainstayctl', '--endpoints', member.address, *command.split())
+        return done.stdout + done.stderr
+
+    wait_until(lambda: expected in output(), lambda: f'`{command}` prints:\n{output()}')
+
+
 class DataTest(TestCase):
     def backup_cluster(self, size, binaries):
-        """Starts a cluster that runs the server in the directory `binaries` and writes encrypted backups."""
+        """Starts a cluster that runs the server in `binaries` and writes encrypted backups."""
         cluster = self.enterContext(BackupCluster(size, encrypted=True))
         for member in cluster.members:
             member.binary = binaries / 'mainstay'
@@ -38,9 +73,8 @@ class DataTest(TestCase):
         return cluster
 
     def test_the_two_versions_are_different_builds(self):
-        self.assertNotEqual(
-            check_output(OLD / 'mainstay', '--version'), check_output('mainstay', '--version')
-        )
+        # A build keeps the version number of the last release, so only the commit differs.
+        self.assertNotEqual(commit_of(OLD), commit_of(new()))
 
     def test_a_data_directory_keeps_every_kind_of_state(self):
         for how in signal.SIGTERM, signal.SIGKILL:
@@ -62,28 +96,31 @@ class DataTest(TestCase):
         switch(source, OLD)
         source.put({'small': 'v', 'large': LARGE})
         path = source.cluster.work / 'snapshot.db'
-        check_output(OLD / 'mainstayctl', '--endpoints', source.address, 'snapshot', 'save', path)
+        old_ctl(source, 'snapshot', 'save', path)
         restored = self.member_from_snapshot(path)
-        self.assertEqual((state(restored), restored.contents()), (state(source), source.contents()))
+        self.assertEqual(restored.contents(), source.contents())
+        self.assertEqual(state(restored), state(source), STATE_DIFFERS)
 
     def test_old_backups_are_restored(self):
         cluster = self.backup_cluster(1, OLD)
         (member,) = cluster.members
         member.put({'in the full backup': LARGE})
-        check_output(OLD / 'mainstayctl', '--endpoints', member.address, 'backup', 'now')
+        old_ctl(member, 'backup', 'now')
         member.put({'in the archived WAL': LARGE})
-        early, early_time = cluster.wait_until_archived(member), now()
+        early = cluster.wait_until_archived(member)
+        early_time = now()
         member.call('lease/grant', {'ID': 7, 'TTL': 3600})
         member.call('kv/put', {'key': encode('leased'), 'lease': 7})
         member.call('kv/deleterange', {'key': encode('in the full backup')})
-        last, contents = cluster.wait_until_archived(member), member.contents()
+        last = cluster.wait_until_archived(member)
+        contents = member.contents()
         member.kill()
-        self.assertEqual(cluster.restored_state('--at', early_time), early)
+        self.assertEqual(cluster.restored_state('--at', early_time), early, STATE_DIFFERS)
         restored = self.enterContext(cluster.restored('--at', 'latest'))
-        self.assertEqual((state(restored), restored.contents()), (last, contents))
-        self.assertEqual(
-            restored.call('lease/timetolive', {'ID': 7, 'keys': True})['keys'], [encode('leased')]
-        )
+        self.assertEqual(restored.contents(), contents)
+        self.assertEqual(state(restored), last, STATE_DIFFERS)
+        lease = restored.call('lease/timetolive', {'ID': 7, 'keys': True})
+        self.assertEqual(lease['keys'], [encode('leased')])
 
     def test_backups_continue_through_an_upgrade(self):
         cluster = self.backup_cluster(3, OLD)
@@ -93,60 +130,38 @@ class DataTest(TestCase):
             states.append(cluster.save(member, {f'key{len(states)}': LARGE}))
         for member in cluster.members:
             member.stop()
-        self.assertEqual(len(cluster.lineages()), 1)
+        self.assertEqual(len(cluster.lineages()), 1, 'the upgrade has started a new lineage')
         for expected in states[1:]:
-            self.assertEqual(cluster.restored_state('--at', expected[0]), expected)
+            revision = expected[0]
+            self.assertEqual(cluster.restored_state('--at', revision), expected, STATE_DIFFERS)
 
     def test_a_prefix_quota_holds_on_members_of_both_versions(self):
         cluster = self.cluster(3)
         for member in cluster.members:
             member.binary = OLD / 'mainstay'
         first, *_ = cluster.start()
-        check_output(
-            OLD / 'mainstayctl',
-            '--endpoints',
-            first.address,
-            'quota',
-            'set',
-            '/limited/',
-            '--keys=1',
-        )
+        old_ctl(first, 'quota', 'set', '/limited/', '--keys=1')
         first.put({'/limited/1': 'v'})
         for upgraded in cluster.members:
             switch(upgraded, new())
             for member in cluster.members:
-
-                def refuses():
-                    key = {'key': encode('/limited/2')}
-                    member.call('kv/deleterange', key)
-                    return 'quota' in member.post('kv/put', key)[1]
-
-                wait_until(refuses, cluster.logs)
+                wait_until_quota_refuses(member, '/limited/2')
 
     def test_the_client_of_each_version_inspects_a_mixed_cluster(self):
         cluster = self.cluster(3)
         cluster.members[0].binary = OLD / 'mainstay'
         cluster.start()[0].put({'key': 'value'})
+        old_member, new_member, _ = cluster.members
         for binaries in new(), OLD:
-            for member in cluster.members[:2]:
-
-                def output(*arguments):
-                    done = run(binaries / 'mainstayctl', '--endpoints', member.address, *arguments)
-                    return done.stdout + done.stderr
-
+            for member in old_member, new_member:
                 with self.subTest(client=binaries, member=member.binary):
-                    wait_until(
-                        lambda: '3 of 3 voters healthy' in output('status'),
-                        lambda: output('status'),
+                    wait_for_output(binaries, member, 'status', '3 of 3 voters healthy')
+                    compare = 'endpoint hashkv --cluster --compare'
+                    wait_for_output(binaries, member, compare, 'have the same hash')
+                    history = check_output(
+                        binaries / 'mainstayctl', '--endpoints', member.address, 'history', 'key'
                     )
-                    wait_until(
-                        lambda: (
-                            'have the same hash'
-                            in output('endpoint', 'hashkv', '--cluster', '--compare')
-                        ),
-                        cluster.logs,
-                    )
-                    self.assertIn('written at revision 2', output('history', 'key'))
+                    self.assertIn('written at revision 2', history)
 
 
 if __name__ == '__main__':

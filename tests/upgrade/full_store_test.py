@@ -1,7 +1,7 @@
 """Usage: MAINSTAY_OLD_BIN=DIR MAINSTAY_ETCDS=BINARY:... full_store_test.py BIN_DIR [TEST...]
 
-Tests that a cluster with a full store and prefix quotas can be upgraded from the old release, and rolled back to each of
-the etcd binaries. tools/dev upgrade_tests runs this script.
+Tests that a cluster with a full store and prefix quotas can be upgraded from the old release, and
+rolled back to each of the etcd binaries. tools/dev upgrade_tests runs this script.
 """
 
 import json
@@ -73,12 +73,27 @@ def fill(member):
 
 
 def top_up(member):
-    wait_until(
-        lambda: (
-            'database space exceeded' in put(member, f'/flood/{now()}', LARGE) and alarms(member)
-        ),
-        member.log,
-    )
+    """Writes large values until the member refuses one and reports an alarm."""
+
+    def is_full():
+        response = put(member, f'/flood/{now()}', LARGE)
+        return 'database space exceeded' in response and alarms(member)
+
+    wait_until(is_full, member.log)
+
+
+def wait_until_writable(member):
+    wait_until(lambda: 'header' in put(member, 'after', LARGE), member.log, interval=0.2)
+
+
+def let_a_lease_expire(member):
+    """Takes a few seconds of the cluster's time, and makes all members apply further entries."""
+    lease = {'ID': member.call('lease/grant', {'TTL': 3})['ID']}
+
+    def has_expired():
+        return member.call('lease/timetolive', lease).get('TTL') == '-1'
+
+    wait_until(has_expired, member.log, interval=0.2)
 
 
 def free(member):
@@ -87,16 +102,8 @@ def free(member):
 
 
 def export(member, etcd, *flags):
-    check_output(
-        'mainstayutl',
-        'export',
-        '--in-place',
-        '--data-dir',
-        member.dir,
-        '--storage-version',
-        release_of(etcd),
-        *flags,
-    )
+    target = ['--data-dir', member.dir, '--storage-version', release_of(etcd)]
+    check_output('mainstayutl', 'export', '--in-place', *target, *flags)
     member.binary = etcd
 
 
@@ -108,27 +115,37 @@ class Fixture(FastTestCase):
         for member in members:
             member.binary = server
         start_together(members)
-        wait_until(
-            lambda: members[0].version()['etcdcluster'] not in ('not_decided', '3.0.0'),
-            members[0].log,
-        )
+
+        def has_cluster_version():
+            return members[0].version()['etcdcluster'] not in ('not_decided', '3.0.0')
+
+        wait_until(has_cluster_version, members[0].log)
         return list(members)
 
     def assert_agreement(self, members):
-        """Checks the keys, and waits until the Mainstay members have had time to compare their state hashes."""
-        wait_until(lambda: len({state(member) for member in members}) == 1, members[0].cluster.logs)
-        lease = {'ID': members[0].call('lease/grant', {'TTL': 3})['ID']}
+        """Checks that the members have the same keys, and that none reports a divergence.
+
+        Members compare their state hashes only if those have the same version, which has changed
+        since 0.4.0. This method therefore compares HashKV itself, which works across releases.
+        """
+
+        def states():
+            return {member.name: state(member) for member in members}
+
         wait_until(
-            lambda: members[0].call('lease/timetolive', lease).get('TTL') == '-1', interval=0.2
+            lambda: len(set(states().values())) == 1,
+            lambda: f'the revisions or the hashes of the keys differ: {states()}',
         )
+        let_a_lease_expire(members[0])  # Meanwhile, the members compare their state hashes.
         for member in members:
-            self.assertNotIn('CORRUPT', alarms(member))
+            self.assertNotIn('CORRUPT', alarms(member), member.name)
             self.assertNotRegex(member.log(), 'diverge|differ')
 
 
 class UpgradeTest(Fixture):
     def test_a_full_cluster_is_upgraded(self):
-        members = first, second, _ = self.start(3, OLD)
+        members = self.start(3, OLD)
+        first, second, _ = members
         limit(first)
         fill(first)
         for upgraded in members:
@@ -141,7 +158,7 @@ class UpgradeTest(Fixture):
         first.ctl('quota', 'set', '/other/', '--keys=2')
         first.call('kv/deleterange', FLOOD)
         for member in members:
-            wait_until(lambda: 'header' in put(member, 'after', LARGE), member.log, interval=0.2)
+            wait_until_writable(member)
             self.assertEqual(alarms(member), set())
             self.assertIn('prefix quota exceeded', put(member, '/limited/2'))
         for member in members:
@@ -171,7 +188,8 @@ class RollbackTest(Fixture):
             self.doCleanups()
 
     def roll_back(self, etcd, filler, how):
-        members = first, *_ = self.start(3, filler)
+        members = self.start(3, filler)
+        first = members[0]
         limit(first)
         fill(first)
         expected = first.contents()
@@ -184,7 +202,7 @@ class RollbackTest(Fixture):
         self.assertLessEqual(alarms(first), {'NOSPACE'})
         free(first)
         for member in members:
-            self.assertFalse(has_key(member, '/flood/0'))
+            self.assertFalse(has_key(member, '/flood/0'), f'{member.name} missed the delete')
             member.call('maintenance/defragment', {})
         first.ctl('alarm', 'disarm')
         first.put({'after': 'v'})
@@ -200,7 +218,8 @@ class RollbackTest(Fixture):
 
     def catch_up(self, etcd, by_snapshot):
         """An etcd member is down while Mainstay members fill the store and set a quota."""
-        *others, lagging = members = self.start(3, etcd)
+        members = self.start(3, etcd)
+        *others, lagging = members
 
         def take_over_others():
             for member in others:
@@ -219,13 +238,16 @@ class RollbackTest(Fixture):
         fill(others[0])
         others[0].ctl('quota', 'set', '/limited/', '--keys=1')
         lagging.start(f'--quota-backend-bytes={1 << 30}')
-        self.assertEqual('applying snapshot' in lagging.log(), by_snapshot)
+        if by_snapshot:
+            self.assertIn('applying snapshot', lagging.log())
+        else:
+            self.assertNotIn('applying snapshot', lagging.log())
         for member in others:
             member.stop()
             export(member, etcd)
             member.start()
         for member in members:
-            self.assertTrue(has_key(member, '/flood/15'))
+            self.assertTrue(has_key(member, '/flood/15'), f'{member.name} lacks the last key')
             self.assertLessEqual(alarms(member), {'NOSPACE'})
 
     def test_etcd_catches_up_with_a_full_cluster_which_is_then_rolled_back_member_by_member(self):

@@ -4,6 +4,7 @@ The logs are in build/upgrade_tests.
 """
 
 import argparse
+import functools
 import pathlib
 import sys
 
@@ -23,33 +24,14 @@ CRASH = golang.TOOLS / 'crash'
 
 def define_steps(old, new, seed, etcds=()):
     """Returns the steps by name. `old`, `new` and `etcds` are directories of binaries."""
-    change = [
-        CRASH,
-        '-other',
-        old / 'mainstay',
-        '-server',
-        new / 'mainstay',
-        '-members',
-        3,
-        '-seed',
-        seed,
-    ]
+    binaries = ['-other', old / 'mainstay', '-server', new / 'mainstay']
+    change = [CRASH, *binaries, '-members', 3, '-seed', seed]
     # A long election timeout keeps the leader in place on a loaded machine.
-    replace = [
-        '-mixed',
-        8000,
-        '-short',
-        '-flags',
-        '--heartbeat-interval=200 --election-timeout=2500',
-    ]
-    restart = [
-        '-upgrade',
-        '-tls',
-        '-rounds',
-        6,
-        '-flags',
-        '--snapshot-count=500 --snapshot-catchup-entries=100',
-    ]
+    slow_elections = '--heartbeat-interval=200 --election-timeout=2500'
+    replace = ['-mixed', 8000, '-short', '-flags', slow_elections]
+    short_log = '--snapshot-count=500 --snapshot-catchup-entries=100'
+    restart = ['-upgrade', '-tls', '-rounds', 6, '-flags', short_log]
+    etcd_binaries = ':'.join(str(directory / 'etcd') for directory in etcds)
     return {
         'replace': Step([*change, *replace]),
         'rolling': Step([*change, *restart]),
@@ -58,10 +40,15 @@ def define_steps(old, new, seed, etcds=()):
             python('tests.upgrade.full_store_test', new, '-v'),
             env={
                 'MAINSTAY_OLD_BIN': old,
-                'MAINSTAY_ETCDS': ':'.join(str(path / 'etcd') for path in etcds),
+                'MAINSTAY_ETCDS': etcd_binaries,
             },
         ),
     }
+
+
+def build_etcds():
+    """Builds each etcd to which a rollback is tested. Returns the directories of the binaries."""
+    return [golang.build_other_etcd('3.5'), golang.build_other_etcd('3.6'), golang.build_etcd()]
 
 
 def main():
@@ -89,13 +76,12 @@ def main():
     prepare('building the load', lambda: golang.build(golang.MODULE, './crash', CRASH))
     etcds = []
     if 'full_store' in names:
-        etcds = prepare(
-            'building etcd',
-            lambda: [*map(golang.build_other_etcd, ['3.5', '3.6']), golang.build_etcd()],
-        )
+        etcds = prepare('building etcd', build_etcds)
     failed = 0
     for version in releases.RELEASES:
-        old = prepare(f'building release {version}', lambda: releases.build_release(version))
+        old = prepare(
+            f'building release {version}', functools.partial(releases.build_release, version)
+        )
         print(f'== testing with release {version} and --seed {seed}')
         steps = select_steps(define_steps(old, new.resolve(), seed, etcds), names, parser)
         failed += run_steps(steps, ROOT / 'build/upgrade_tests' / version, limit_s=1800, parallel=2)
