@@ -104,7 +104,6 @@ class Helm3Test(unittest.TestCase):
             ({'tls': {'source': 'secret'}}, 'adminSecret'),
             ({'extraEnv': [{'name': 'ETCD_FORCE_NEW_CLUSTER', 'value': 'true'}]}, 'extraEnv'),
             ({'tls': {'source': 'certManager'}}, 'issuerRef'),
-            ({'image': {'repository': 'r', 'tag': '3.7.4-mainstay.0.3.0'}}, 'needs Mainstay 0.4.0'),
         ):
             done = self.helm(values, 'template')
             self.assertNotEqual(done.returncode, 0, values)

@@ -4,9 +4,6 @@
 {{- $peerScheme := .Values.tls.peers | ternary "https" "http" }}
 {{- $roles := without (include "mainstay.certificates" . | fromYaml | keys | sortAlpha) "client" }}
 {{- $rootSecret := .Values.auth.existingSecret | default (print $name "-root") }}
-{{- if contains "mainstay.0.3." (toString .Values.image.tag) }}
-{{- fail "this chart needs Mainstay 0.4.0 or later; change image.tag in the same upgrade" }}
-{{- end }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if not (regexMatch (printf "%s://[^\"]*%s:2380" $peerScheme (regexQuoteMeta $domain)) (toJson .spec.template.spec)) }}
 {{- fail "the members' peer URLs cannot change; keep tls.peers and clusterDomain as they are in the running StatefulSet" }}
