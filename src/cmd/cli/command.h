@@ -50,7 +50,7 @@ struct Command {
   std::vector<Command> subcommands{};
   bool plain_usage_line = false;  // If true, the usage line does not end with "[flags]".
   // True for a command that etcdctl lacks. An abbreviation selects it only if it matches no command of
-  // etcdctl, so that `wat` still means `watch` although `watchers` exists.
+  // etcdctl, so that `u` still means `user` although `undelete` exists.
   bool extension = false;
   bool hidden = false;  // If true, the parent's help does not list the command.
   // Hints for words that a user may expect to be subcommands, but that belong to another program.

@@ -125,10 +125,7 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
     text = name.substr(equals + 1);
     name = name.substr(0, equals);
   }
-  const auto it = std::ranges::find_if(values_, [name](const auto& flag) {
-    return flag.first == name ||
-           std::ranges::count(Split(flag.second.spec->former_names, ' '), name) > 0;
-  });
+  const auto it = values_.find(name);
   if (it == values_.end()) {
     if (name == "help") {
       help_wanted_ = true;
@@ -136,11 +133,6 @@ std::optional<std::string> FlagSet::ParseLong(const std::vector<std::string>& ar
     }
     return fmt::format("unknown flag: --{}", name);
   }
-  if (const std::string other = std::exchange(it->second.typed_name, std::string(name));
-      !other.empty() && other != name) {
-    return fmt::format("--{} and --{} are the same flag; give only --{}", other, name, it->first);
-  }
-  name = it->first;
   if (!text.has_value()) {
     if (it->second.spec->type == FlagType::kBool) {
       text = "true";

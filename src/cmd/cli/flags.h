@@ -26,8 +26,6 @@ struct FlagSpec {
   std::string_view default_value{};  // Written as it would be on the command line.
   std::string_view usage{};          // Help text.
   bool hidden = false;  // If true, --help omits the flag, and only the `options` command lists it.
-  // The flag's names in 0.3.0, separated by spaces. They still work.
-  std::string_view former_names{};
 };
 
 // The flags that a command accepts, with their current values.
@@ -69,7 +67,6 @@ class FlagSet {
     const FlagSpec* spec;
     std::string text;
     bool changed = false;
-    std::string typed_name{};  // The name by which the command line has set the flag.
   };
   // Returns the flag with this one-letter form, or null.
   const Value* Short(char shorthand) const;

@@ -44,12 +44,9 @@ Command MainstayctlRoot() {
   add_extension(TopCommand());
   add_extension(ClientsCommand());
   add_extension(SlowCommand());
-  // The first command is internal. Scripts for 0.3.0 use the others, which `status` and `clients` include.
-  for (Command command :
-       {RunPodCommand(), DoctorCommand(), WatchersCommand(), LeasesCommand(), LocksCommand()}) {
-    command.hidden = true;
-    add_extension(std::move(command));
-  }
+  Command run_pod = RunPodCommand();
+  run_pod.hidden = true;  // The command is internal.
+  add_extension(std::move(run_pod));
   std::ranges::stable_partition(
       root.subcommands, [](const Command& command) { return command.group == kEverydayGroup; });
   for (const std::string name : {"restore", "drill", "cert", "export"}) {

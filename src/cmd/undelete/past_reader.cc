@@ -19,8 +19,7 @@ std::optional<When> ParseWhen(const std::string& text) {
 
 cmd::Command WithPastFlags(cmd::Command command) {
   command.flags.push_back({"from", 0, cmd::FlagType::kString, "",
-                           "backup target for compacted revisions (default: that of the members)",
-                           /*hidden=*/false, /*former_names=*/"backup-url"});
+                           "backup target for compacted revisions (default: that of the members)"});
   command.flags = cmd::WithBackupFlags(std::move(command.flags));
   return cmd::WithEnvFile(std::move(command));
 }

@@ -405,8 +405,7 @@ Command SnapshotDiffCommand() {
                kBackupUrlFlag,
                kSourceWalDirFlag,
                {"to-source-wal-dir", 0, kString, "", "like --source-wal-dir, for the second state"},
-               {"to-at", 0, kString, "", "like --at, for the second state", /*hidden=*/false,
-                /*former_names=*/"to-revision"},
+               {"to-at", 0, kString, "", "like --at, for the second state"},
                {"to-lineage", 0, kString, "", "like --lineage, for the second state"},
                {"to-backup", 0, kString, "", "like --backup, for the second state"}}),
           .run = WithDefaultSource(0, [](Invocation& in) { return ExitWith(RunDiff(in)); })};

@@ -112,8 +112,7 @@ std::vector<FlagSpec> WithPointInTimeFlags(std::vector<FlagSpec> flags) {
       flags.end(),
       {{"at", 0, kString, "",
         "use the state at this revision or time, such as -10m or 2026-05-17T09:30:00Z, or "
-        "\"latest\" to accept the newest available state even if later writes may be missing",
-        /*hidden=*/false, /*former_names=*/"revision"},
+        "\"latest\" to accept the newest available state even if later writes may be missing"},
        {"backup", 0, kString, "",
         "name of the backup to use; with --at, the backup from "
         "which WAL replay starts"}});

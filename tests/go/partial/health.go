@@ -117,7 +117,7 @@ func summary(output string) string {
 	return cmp.Or(strings.TrimSpace(strings.TrimPrefix(line, "Cluster:")), noReport)
 }
 
-// problems returns the warnings and failures in the JSON output of doctor. It omits that the cluster has no backups.
+// problems returns the warnings and failures in the JSON output of `status --checks`. It omits that the cluster has no backups.
 func problems(output string) []finding {
 	var report struct{ Findings []finding }
 	if err := json.Unmarshal([]byte(output), &report); err != nil {

@@ -208,7 +208,7 @@ class DirectoryTest(CommandsTest):
         self.assertIn('Read by: member m1', backup(member, 'list', **variables).stdout)
         self.assertIn(
             'Read by: this machine',
-            backup(member, 'list', '--backup-to', self.backup_cluster.url).stdout,
+            backup(member, 'list', '--from', self.backup_cluster.url).stdout,
         )
         self.assertEqual(
             backup(member, 'check', '--backup-key-file', self.backup_cluster.key_file).returncode,
@@ -242,7 +242,7 @@ class DirectoryTest(CommandsTest):
         self.assertEqual(code, 1, check)
         self.assertEqual(remarks(check['results'][0]), {'key': 'failure'})
         self.assertIn('needs a key that is not in the key file', str(check))
-        code, check = report(None, 'check', '--backup-to', f'{self.backup_cluster.url}/unmounted')
+        code, check = report(None, 'check', '--from', f'{self.backup_cluster.url}/unmounted')
         self.assertEqual(code, 1, check)
         self.assertEqual(
             remarks(check['results'][0]), {'list': 'failure', 'other tests': 'unknown'}
@@ -273,7 +273,7 @@ class DirectoryTest(CommandsTest):
             one['id'] for one in report(member, 'list')[1]['histories'] if not one.get('current')
         )
         code, check = report(
-            None, 'check', '--backup-to', self.backup_cluster.url, *self.backup_cluster.access
+            None, 'check', '--from', self.backup_cluster.url, *self.backup_cluster.access
         )
         self.assertEqual(code, 0, check)
         self.assertEqual(remarks(check['results'][0]), {'key': 'warning'})
@@ -333,7 +333,7 @@ class BucketTest(CommandsTest, S3TestCase):
 
         self.link.fault = record_unless_refused
         code, check = report(
-            None, 'check', '--backup-to', self.backup_cluster.url, *self.backup_cluster.access
+            None, 'check', '--from', self.backup_cluster.url, *self.backup_cluster.access
         )
         return code, check['results'][0], forwarded
 
@@ -556,7 +556,9 @@ class BucketTest(CommandsTest, S3TestCase):
         self.assertIn('--timeout has passed', backup(member, 'now', '--timeout=100ms').stderr)
         self.assertIn(
             '"backups"',
-            run('mainstayctl', '--endpoints', member.address, 'doctor', '-w', 'json').stdout,
+            run(
+                'mainstayctl', '--endpoints', member.address, 'status', '--checks', '-w', 'json'
+            ).stdout,
         )
         self.assertEqual(member.stop(), -signal.SIGTERM)
 

@@ -160,10 +160,7 @@ class PastTest(TestCase):
         self.assertIn(
             '-n default does not exist', self.ctl('history', 'cm/settings', code=1).stderr
         )
-        self.assertRegex(self.ctl('revert', key, '--to=4', '-y', code=1).stderr, r'--at\s3')
-        self.assertIn(
-            'the same flag', self.ctl('revert', key, '--revision=3', '--at=2', '-y', code=1).stderr
-        )
+        self.assertRegex(self.ctl('revert', key, '--at=4', '-y', code=1).stderr, r'--at\s3')
         self.ctl(*listed.partition('mainstayctl')[2].split(), '-y')
         self.assertIn('good', self.server.ctl('get', key))
 

@@ -24,7 +24,7 @@ from tests.harness import (
 )
 from tests.harness.protobuf import field
 
-COMMANDS = 'clients', 'watchers', 'leases', 'locks', 'slow'
+COMMANDS = 'clients', 'clients watchers', 'clients leases', 'clients locks', 'slow'
 
 
 def address_of(sock):
@@ -59,7 +59,7 @@ class ClientsTest(FastTestCase):
             stalled = self.watch_without_reading(first, b'/registry/pods/', b'/registry/pods0')
             self.watch_without_reading(second, b'/registry/pods/a\x1b[2J' + b'x' * 90)
             self.watch_without_reading(second, b'/registry/secrets/', b'/registry/secrets0')
-            self.shown(third, 'Showing 1 of 3 watchers', 'watchers', '--limit=1')
+            self.shown(third, 'Showing 1 of 3 watchers', 'clients', 'watchers', '--limit=1')
             first.put({f'/registry/pods/{i}': 'x' * 400_000 for i in range(6)})
             match = self.shown(
                 third,
@@ -67,6 +67,7 @@ class ClientsTest(FastTestCase):
                 rf'/registry/pods/\* +(\w+) +{first.name} +{address_of(stalled)} '
                 r'+[1-9] +unread for \d+s\n'
                 rf'/registry/pods/a\\x1b.* {second.name} .* 0 +current\n\Z',
+                'clients',
                 'watchers',
                 '/registry/pods/',
             )
@@ -76,7 +77,7 @@ class ClientsTest(FastTestCase):
             )
             while stalled.recv(1 << 20):
                 pass
-            self.shown(third, 'Showing 1 of 2 watchers', 'watchers', '--limit=1')
+            self.shown(third, 'Showing 1 of 2 watchers', 'clients', 'watchers', '--limit=1')
             self.assertIn(
                 'no connection has this ID', third.try_ctl('clients', 'kill', match[1]).stderr
             )
@@ -106,6 +107,7 @@ class ClientsTest(FastTestCase):
                 third,
                 rf'\ALEASES.*\n29 +29 +2h +\w{{8}} +{address_of(leaker.sock)} +- +/sessions/\d+\n'
                 r'3 +0 +10m +\(3\) +127.0.0.1 +- +-\n\Z',
+                'clients',
                 'leases',
             )
 
@@ -120,6 +122,7 @@ class ClientsTest(FastTestCase):
                 third,
                 rf'\ANAME.*\njobs/nightly +holds +0+bb +10m +\w{{8}} +{address_of(holder.sock)}\n'
                 rf'jobs/nightly +waits \(1\) +0+aa +10m +\w{{8}} +{address_of(waiter.sock)}\n\Z',
+                'clients',
                 'locks',
             )
             self.assertEqual(
@@ -129,16 +132,19 @@ class ClientsTest(FastTestCase):
         with self.subTest('a renewal moves a lease to the renewing client'):
             renewer = third.connect()
             post_on(renewer, 'lease/keepalive', {'ID': 0xBB})
-            self.shown(first, f'holds .* {address_of(renewer.sock)}$', 'locks')
+            self.shown(first, f'holds .* {address_of(renewer.sock)}$', 'clients', 'locks')
 
         with self.subTest('a member is down'):
             first.kill()
             for command in COMMANDS:
-                self.shown(third, f'^Not included: {first.name} does not respond.$', command)
-                self.assertEqual(
-                    json.loads(third.ctl(command, '-w', 'json'))['missing'][0]['name'], first.name
+                self.shown(
+                    third, f'^Not included: {first.name} does not respond.$', *command.split()
                 )
-            self.shown(third, '^30 +29 +2h +unknown ', 'leases')
+                self.assertEqual(
+                    json.loads(third.ctl(*command.split(), '-w', 'json'))['missing'][0]['name'],
+                    first.name,
+                )
+            self.shown(third, '^30 +29 +2h +unknown ', 'clients', 'leases')
 
     def test_slow_says_where_a_write_waited(self):
         leader, follower = self.cluster(2).start()
@@ -304,6 +310,7 @@ class ClientsTest(FastTestCase):
             ('le', 'lease'),
             ('loc', 'lock'),
             ('mo', 'move-leader'),
+            ('u', 'user'),
             ('cli', 'clients'),
         ):
             self.assertRegex(

@@ -1,5 +1,5 @@
-"""Tests `mainstayctl doctor` and `mainstayctl support-bundle` on clusters with planted faults and
-secrets.
+"""Tests `mainstayctl status --checks` and `mainstayctl support-bundle` on clusters with planted
+faults and secrets.
 """
 
 import base64
@@ -26,7 +26,7 @@ class DoctorTest(TestCase):
     cluster_flags = ('--bcrypt-cost=4',)
 
     def expect_findings(self, member, patterns, *flags):
-        """Runs doctor until each pattern matches a line of the form 'VERDICT CHECK SUMMARY'.
+        """Runs the checks until each pattern matches a line of the form 'VERDICT CHECK SUMMARY'.
         Returns the lines.
         """
         lines = ''
@@ -120,7 +120,9 @@ class DoctorTest(TestCase):
                 r'\w+ disk-speed m1',
             ],
         )
-        self.assertLessEqual(max(map(len, m1.try_ctl('doctor').stdout.splitlines())), 100)
+        self.assertLessEqual(
+            max(map(len, m1.try_ctl('status', '--checks').stdout.splitlines())), 100
+        )
 
         def bundle_with_the_log():
             output, files = self.read_bundle(m1)
@@ -246,9 +248,9 @@ class DoctorTest(TestCase):
             },
         )
 
-        for command in 'doctor', 'support-bundle':
+        for command in ['status', '--checks'], ['support-bundle']:
             self.assertIn(
-                'permission denied', member.try_ctl(command, '--user=alice:SECRET-alice').stderr
+                'permission denied', member.try_ctl(*command, '--user=alice:SECRET-alice').stderr
             )
 
         def bundle_with_the_member():

@@ -150,7 +150,7 @@ class HistoryTest(FastTestCase):
             r'^--- revision 2 .*\n\+\+\+ revision 6 ',
         )
         self.assertIn(
-            '--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--rev=2')
+            '--- (the key did not exist)', member.ctl('history', 'app/a', '--diff', '--until=2')
         )
         self.assertEqual(
             json.loads(member.ctl('history', 'app/b', '--diff', '-w', 'json'))['diff'],

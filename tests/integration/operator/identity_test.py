@@ -41,7 +41,7 @@ class IdentityTest(FastTestCase):
         for command in (
             'status',
             'status --can-stop m1',
-            'doctor',
+            'status --checks',
             'endpoint health',
             'endpoint health --cluster',
             'endpoint status',
@@ -89,8 +89,10 @@ class IdentityTest(FastTestCase):
             interval=0.2,
         )
         wait_until(
-            lambda: re.search(r'(?i)fail\w* +members +m3 belongs', ctl([first], 'doctor')[1]),
-            lambda: ctl([first], 'doctor'),
+            lambda: re.search(
+                r'(?i)fail\w* +members +m3 belongs', ctl([first], 'status --checks')[1]
+            ),
+            lambda: ctl([first], 'status --checks'),
         )
 
     def test_a_shared_client_url_does_not_pass_for_all_members(self):

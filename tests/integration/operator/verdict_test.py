@@ -1,5 +1,5 @@
-"""Tests that `status`, `doctor`, `backup status` and the console name the same problems, and invent
-none.
+"""Tests that `status`, `status --checks`, `backup status` and the console name the same problems,
+and invent none.
 """
 
 import contextlib
@@ -91,7 +91,7 @@ class VerdictTest(TestCase):
         those about backups.
         """
         verdict, check = pattern.split()[:2]
-        commands = ['doctor', 'status']
+        commands = ['status --checks', 'status']
         if check.startswith('backup'):
             commands.append('backup status')
 
@@ -213,7 +213,8 @@ class VerdictTest(TestCase):
         self.watch(m1)
         self.expect('failure members m3 belongs to another')
         self.assertIn(
-            'unknown compaction not automatic; not compacted since the restore', self.view('doctor')
+            'unknown compaction not automatic; not compacted since the restore',
+            self.view('status --checks'),
         )
         self.assertIn(f'Other lineage: {earlier}', m1.try_ctl('backup', 'status').stdout)
 
@@ -244,7 +245,7 @@ class VerdictTest(TestCase):
         self.backup_cluster.members.append(learner)
         learner.launch('--initial-cluster-state=existing')
         wait_until(
-            lambda: re.search('ok +prefix-quotas', learner.try_ctl('doctor').stdout),
+            lambda: re.search('ok +prefix-quotas', learner.try_ctl('status', '--checks').stdout),
             learner.log,
             interval=0.2,
         )
@@ -255,7 +256,7 @@ class VerdictTest(TestCase):
         """
 
         def settled():
-            lines = self.view('doctor')
+            lines = self.view('status --checks')
             # The tests run without fsync, on a disk of any size.
             self.assertNotRegex(lines, '(?m)^(warning|failure) (?!disk-)')
             return re.search(pattern, lines, re.S)
@@ -265,7 +266,7 @@ class VerdictTest(TestCase):
             self.backup_cluster.logs,
             interval=0.1,
         )
-        wait_until(settled, lambda: self.view('doctor'), interval=0.2)
+        wait_until(settled, lambda: self.view('status --checks'), interval=0.2)
 
     def test_a_join_and_a_rolling_restart_cause_no_false_finding(self):
         self.backup_cluster.members.pop()

@@ -37,23 +37,6 @@ constexpr char kBundleNotice[] =
     "It does contain key names, user names, addresses and file paths. Review it before you share "
     "it.\n";
 
-int RunDoctor(Invocation& in) {
-  if (!in.args.empty()) {
-    return Fail(kExitBadArguments, "doctor accepts no arguments");
-  }
-  ConnectedSession to;
-  MS_RETURN_IF_FAILED(to.Open(in));
-  const StatusOr<ClusterFacts> facts = FactCollector(to).Collect();
-  if (!facts.ok()) {
-    return FailAdminCall(facts.status());
-  }
-  const DoctorReport report = Examine(*facts);
-  MS_RETURN_IF_FAILED(PrintAdminResponse(to.session, report, RenderDoctorReport(report)));
-  return report.verdict() == "failure"   ? kExitDoctorFailure
-         : report.verdict() == "warning" ? kExitDoctorWarning
-                                         : kExitOk;
-}
-
 // The files of a support bundle, and the account of what it lacks.
 struct SupportBundle {
   std::map<std::string, std::string> files;
@@ -217,8 +200,18 @@ int RunSupportBundle(Invocation& in) {
 
 }  // namespace
 
-Command DoctorCommand() {
-  return {.name = "doctor", .summary = "The former name of `status --checks`", .run = RunDoctor};
+int RunChecks(Invocation& in) {
+  ConnectedSession to;
+  MS_RETURN_IF_FAILED(to.Open(in));
+  const StatusOr<ClusterFacts> facts = FactCollector(to).Collect();
+  if (!facts.ok()) {
+    return FailAdminCall(facts.status());
+  }
+  const DoctorReport report = Examine(*facts);
+  MS_RETURN_IF_FAILED(PrintAdminResponse(to.session, report, RenderDoctorReport(report)));
+  return report.verdict() == "failure"   ? kExitDoctorFailure
+         : report.verdict() == "warning" ? kExitDoctorWarning
+                                         : kExitOk;
 }
 
 Command SupportBundleCommand() {

@@ -144,7 +144,7 @@ int RunClusterStatus(Invocation& in) {
                 "status accepts no arguments; use --can-stop NAME to ask about one member");
   }
   if (in.flags.Bool("checks") && !in.flags.Changed("can-stop")) {
-    return DoctorCommand().run(in);
+    return RunChecks(in);
   }
   ConnectedSession to;
   MS_RETURN_IF_FAILED(to.session.Open(in));

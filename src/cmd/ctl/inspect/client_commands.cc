@@ -1,4 +1,4 @@
-// Implements `clients`, `watchers`, `leases`, `locks` and `slow`, which etcdctl does not have.
+// Implements `clients` with its subcommands, and `slow`, which etcdctl does not have.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -284,43 +284,6 @@ std::string SlowRequestsText(const Session& session, const SlowRequestsResponse&
          RenderMissing(response.missing());
 }
 
-}  // namespace
-
-std::vector<std::string> ClientCells(const ClientConnection& row) {
-  const ClientName& client = row.client();
-  const bool group = row.group_size() > 0;
-  const auto members = std::ranges::count(client.member(), ',') + 1;
-  return {group ? fmt::format("({})", row.group_size()) : client.id(),
-          group && members > 1 ? fmt::format("({})", members) : client.member(), client.address(),
-          OrDash(client.user())};
-}
-
-Command ClientsCommand() {
-  Command kill{
-      .name = "kill",
-      .arguments = "<id>",
-      .summary = "Disconnects a client",
-      .description =
-          "Closes the connection with this ID at once, and cancels its calls. A write that was\n"
-          "in progress may still be applied. The client's leases stay, and it may reconnect.",
-      .run = RunKillClient};
-  return {
-      .name = "clients",
-      .summary = "Lists who is connected, and who holds watchers, leases and locks",
-      .description =
-          "Lists the clients of all members, busiest first. Connections with the same host, user\n"
-          "and issuer share a row. REQ/S and CPU are averages over about the last ten seconds.\n"
-          "CPU is the share of one of the member's cores. ISSUER is the start of the SHA-256\n"
-          "fingerprint of the trusted CA behind the client's certificate.",
-      .group = kInspectionGroup,
-      .flags = {{"connections", 0, FlagType::kBool, "false", "List each connection with its ID"},
-                {"issuer", 0, FlagType::kString, "",
-                 "List only the clients of the CA with this fingerprint"},
-                RowLimitFlag()},
-      .run = RunClients,
-      .subcommands = {std::move(kill), WatchersCommand(), LeasesCommand(), LocksCommand()}};
-}
-
 Command WatchersCommand() {
   return {
       .name = "watchers",
@@ -364,6 +327,43 @@ Command LocksCommand() {
           .run = [](Invocation& in) {
             return RunListCommand<LocksRequest, LocksResponse>(in, LocksText);
           }};
+}
+
+}  // namespace
+
+std::vector<std::string> ClientCells(const ClientConnection& row) {
+  const ClientName& client = row.client();
+  const bool group = row.group_size() > 0;
+  const auto members = std::ranges::count(client.member(), ',') + 1;
+  return {group ? fmt::format("({})", row.group_size()) : client.id(),
+          group && members > 1 ? fmt::format("({})", members) : client.member(), client.address(),
+          OrDash(client.user())};
+}
+
+Command ClientsCommand() {
+  Command kill{
+      .name = "kill",
+      .arguments = "<id>",
+      .summary = "Disconnects a client",
+      .description =
+          "Closes the connection with this ID at once, and cancels its calls. A write that was\n"
+          "in progress may still be applied. The client's leases stay, and it may reconnect.",
+      .run = RunKillClient};
+  return {
+      .name = "clients",
+      .summary = "Lists who is connected, and who holds watchers, leases and locks",
+      .description =
+          "Lists the clients of all members, busiest first. Connections with the same host, user\n"
+          "and issuer share a row. REQ/S and CPU are averages over about the last ten seconds.\n"
+          "CPU is the share of one of the member's cores. ISSUER is the start of the SHA-256\n"
+          "fingerprint of the trusted CA behind the client's certificate.",
+      .group = kInspectionGroup,
+      .flags = {{"connections", 0, FlagType::kBool, "false", "List each connection with its ID"},
+                {"issuer", 0, FlagType::kString, "",
+                 "List only the clients of the CA with this fingerprint"},
+                RowLimitFlag()},
+      .run = RunClients,
+      .subcommands = {std::move(kill), WatchersCommand(), LeasesCommand(), LocksCommand()}};
 }
 
 Command SlowCommand() {

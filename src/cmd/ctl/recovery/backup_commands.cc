@@ -445,8 +445,7 @@ Command WithBackupRun(Command command,
   command.flags = {{"timeout", 0, kDuration, timeout, "how long to wait for the result"}};
   if (locally != nullptr) {
     command.description += kLocalBackupsHelp;
-    command.flags.push_back({"from", 0, kString, "", "URL of the backup target", /*hidden=*/false,
-                             /*former_names=*/"backup-to"});
+    command.flags.push_back({"from", 0, kString, "", "URL of the backup target"});
     std::ranges::copy_if(WithBackupFlags({}), std::back_inserter(command.flags),
                          [](const FlagSpec& flag) { return flag.name.starts_with("backup-"); });
   }

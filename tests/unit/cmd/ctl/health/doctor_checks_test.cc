@@ -1,4 +1,4 @@
-// Tests the judgments of `mainstayctl doctor`. Each test spoils one fact of a healthy cluster.
+// Tests the judgments of `status --checks`. Each test spoils one fact of a healthy cluster.
 #include "cmd/ctl/health/doctor_checks.h"
 
 #include <gmock/gmock.h>
