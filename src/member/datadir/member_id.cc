@@ -40,8 +40,8 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
   // A format number that is too high means either a newer Mainstay version or a corrupted digit. To
-  // tell them apart, rebuild the line with the current format number. If the file's checksum matches
-  // the rebuilt line, the digit was corrupted. If not, report the newer format.
+  // tell them apart, rebuild the line with the current format number. If the file's checksum
+  // matches the rebuilt line, the digit was corrupted. If not, report the newer format.
   if (newer && !HasChecksumOfCurrentFormat(*text, identity)) {
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
