@@ -302,10 +302,8 @@ Status CheckStoreFormat(const backend::Backend& backend) {
 
 Status UnreleasedFormatError() {
   return FailedPrecondition(
-      "the data directory has format 1 or 2, which was never released and is not supported; start "
-      "the development build that wrote the directory, run `mainstayctl snapshot save`, and "
-      "restore "
-      "that snapshot into a new --data-dir with `mainstayutl snapshot restore`");
+      "the store has format 1 or 2; it was written by a Mainstay older than 0.4.0, which is not "
+      "supported");
 }
 
 StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options options) {

@@ -414,8 +414,7 @@ Status CollectGarbage(backend::Backend& backend, bool everything, const WorkCont
 // Returns an error (UnreleasedFormatError()) if the backend was written in Mainstay's on-disk
 // format 1 or 2, which only development builds used. The check looks only at the backend's keys.
 Status CheckStoreFormat(const backend::Backend& backend);
-// Returns the FailedPrecondition error for a data directory in the unsupported format 1 or 2. Its
-// message tells the operator how to convert the data.
+// Returns the FailedPrecondition error for a data directory in the unsupported format 1 or 2.
 Status UnreleasedFormatError();
 
 // The location of the index checkpoint, a file with a copy of the key index that speeds up startup.
