@@ -254,8 +254,8 @@ class Parser {
     return error.empty() ? RefuseLostProtection() : error;
   }
 
-  // Version 0.3.0 also read Mainstay's own flags from ETCD_* variables. Returns an error if ignoring
-  // such a variable would leave the ports or the backups unprotected.
+  // Mainstay's own flags have MAINSTAY_* variables, which are easily misspelled in a file of ETCD_*
+  // variables. Returns an error if ignoring one would leave the ports or the backups unprotected.
   std::string RefuseLostProtection() {
     const Config& c = out_.config;
     const bool peers_unverified = !c.peer_tls.empty() && c.peer_tls.trusted_ca_file.empty();
