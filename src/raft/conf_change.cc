@@ -39,7 +39,6 @@ StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChange& ch
       InsertMember(change.type == ConfChangeType::kAddNode ? &out.voters : &out.learners,
                    change.node_id);
     }
-    out.places.paired = out.places.paired && out.voters == state.voters;
   }
   if (out.voters.empty()) {
     return FailedPrecondition("removed all voters");
@@ -58,7 +57,8 @@ std::optional<Places> PlacesOf(const ConfChange& change) {
 
 std::optional<Places> PlacesFromJson(std::string_view text) {
   const Json json(text);
-  Places out{.paired = json["paired"].Bool()};
+  // Mainstay 0.4.0 also writes the key "paired". It is ignored, and must not get a new meaning.
+  Places out;
   for (const Json& place : json["places"].Items()) {
     out.members[MemberId(place["member"].Unsigned())] = {place["directory"].Unsigned(),
                                                          place["reserved"].Bool()};
@@ -68,7 +68,7 @@ std::optional<Places> PlacesFromJson(std::string_view text) {
 
 std::string PlacesToJson(const Places& places) {
   JsonWriter out = JsonObject(JsonEscapes::kMinimal);
-  out.Add("paired", places.paired).Key("places").BeginArray();
+  out.Key("places").BeginArray();
   for (const auto& [id, place] : places.members) {
     out.BeginObject().Add("member", id.value()).Add("directory", place.directory);
     out.Add("reserved", place.reserved).End();

@@ -373,9 +373,6 @@ void Core::ReleaseHeld(uint64_t seq) {
 
 void Core::AppliedTo(Index index) {
   log_.AppliedTo(index);
-  if (role_ == Role::kLeader && config_.voters.size() == 2) {
-    MaybeCommit();  // IsOneOfTwoVoters() may have become true.
-  }
   MaybeChangePlaces();
   MaybeFinishRecovery();
 }

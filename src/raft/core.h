@@ -212,7 +212,7 @@ class Core {
   void CheckInvariants() const;
 
   // The maximum number of pending kReadIndex requests from other members. Further requests are
-  // dropped, and their senders retry.
+  // dropped, and their senders retry. This bounds the memory of a leader that cannot reach a quorum.
   static constexpr size_t kRemoteReadsMax = 4096;
 
  private:
@@ -251,7 +251,8 @@ class Core {
   void Hold(Message&& message);
   void ReleaseHeld(uint64_t seq);
   bool DiskStalled() const;
-  // Returns the time after which an unanswered request for a vote or a read index is repeated.
+  // Returns the time after which an unanswered request for a vote or a read index is repeated. It is
+  // well below the default election timeout, which is what a lost request would cost otherwise.
   int RetryTicks() const { return 3 * options_.heartbeat_ticks; }
 
   // ---- Elections (election.cc)
@@ -302,27 +303,34 @@ class Core {
   bool Restore(Snapshot&& snapshot);
   bool ContradictsCommitted(const Message& append) const;
 
-  // ---- Places (places.cc)
+  // ---- Places (places.cc, which explains the protocol and the reason for each rule)
+  // Returns the place of member `id` in the applied configuration, or nullopt if none is recorded.
   std::optional<Place> RecordedPlace(MemberId id) const;
+  // Returns this member's directory ID and standing, as it reports them in its messages.
   Directory OwnDirectory() const;
+  // Returns true if `directory` holds the place of member `id`, as far as this member can tell.
   bool HoldsPlace(MemberId id, const Directory& directory) const;
   // Returns the voters that result from applying the configuration entry `change`.
   Voters VotersAfter(const Entry& change) const;
   // Returns false if this leader knows that a change to `voters` would lose the quorum.
   bool MayChangeVotersTo(const Voters& voters) const;
-  bool IsOneOfTwoVoters() const;
   // Returns true if this leader may hand over to member `id`.
   bool MaySucceed(MemberId id) const;
   // Returns false if a leader's `message` must be dropped.
   bool MayFollow(const Message& message);
   // Returns true if the vote request shows that another directory holds this member's place.
   bool ShowsLostPlace(const Message& request) const;
+  // Returns false if the rules of places forbid a vote for the sender of `request`.
   bool MayVoteFor(const Message& request) const;
+  // Ends the recovery once this member has applied the entry that assigns its place to it.
   void MaybeFinishRecovery();
   // Returns the Progress of the sender of `response`, or null if the response must be dropped.
   Progress* AcceptResponse(const Message& response);
+  // Returns false if the leader must wait before it records the first place of member `id`.
+  bool MayRecordFirstDirectory(MemberId id) const;
   // Returns what the next change of places must record for member `id`.
   std::optional<Place> NextPlace(MemberId id, const Progress& progress) const;
+  // Appends a change of places if this member leads, and a recorded place is not what it should be.
   void MaybeChangePlaces();
 
   // ---- Membership changes (membership.cc)

@@ -127,12 +127,7 @@ void Core::HandleVoteRequest(const Message& message) {
   // Vote only for a candidate whose log is at least as up to date as this member's log. Every
   // committed entry is stored on a majority, so this rule ensures that the winner has all committed
   // entries (Leader Completeness, Raft paper 5.4.1).
-  //
-  // A recovering member cannot lead, so as one of two voters it must not insist on its uncommitted
-  // entries.
-  const bool yields = OwnDirectory().standing == Standing::kRecovering && IsOneOfTwoVoters() &&
-                      IsVoter(message.from) && message.index >= log_.committed();
-  bool up_to_date = log_.IsUpToDate({message.log_term, message.index}) || yields;
+  bool up_to_date = log_.IsUpToDate({message.log_term, message.index});
   MS_PLANT(kIgnoreUpToDate, up_to_date = true);
   if (!free_to_vote || !up_to_date || !MayVoteFor(message)) {
     response.reject = true;

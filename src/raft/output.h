@@ -17,6 +17,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -167,6 +168,9 @@ struct InitialState {
 struct CoreOptions {
   MemberId id{};
   DirectoryId directory = 0;  // See places.cc. With 0, the member records no places, like etcd.
+  // Returns true if the given member has served clients, according to the applied entries. A leader
+  // asks before it records a place (see Core::MayRecordFirstDirectory()).
+  std::function<bool(MemberId)> has_served = [](MemberId) { return true; };
   int election_ticks = 10;
   int heartbeat_ticks = 1;
   // Seeds the random election timeouts and the IDs of ReadIndex requests. Use a different seed at

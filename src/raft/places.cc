@@ -66,43 +66,15 @@ bool Core::MayChangeVotersTo(const Voters& voters) const {
   const auto is_displaced = [this](MemberId id) {
     return progress_.contains(id) && !HoldsPlace(id, progress_.at(id).directory);
   };
-  const auto may_be_displaced = [&](MemberId id) {
-    const bool has_responded = id == options_.id || progress_.at(id).catch_up_to;
-    return has_responded ? is_displaced(id) : RecordedPlace(id).has_value();
-  };
-  // Such a change would end the exception for two voters, and then could never commit.
-  if (config_.voters.size() == 2 && voters != Voters{options_.id} &&
-      std::ranges::any_of(config_.voters, may_be_displaced)) {
-    return false;
-  }
   // Only a majority of holders can give the other voters their places. A new voter may never start.
   const auto holds = [&](MemberId id) { return progress_.contains(id) && !is_displaced(id); };
   return std::ranges::none_of(voters, is_displaced) ||
          2 * std::ranges::count_if(voters, holds) > std::ssize(voters);
 }
 
-// Each of two voters has every committed entry and takes part in every election. Its own directory
-// therefore keeps all promises for both. That does not begin with the change to two voters, because
-// the leader goes on committing with the former majority until it has applied that change. It begins
-// with the next entry of places. It ends as soon as the log has a change that gives the other voter
-// a majority without this member, because the other voter may have applied that change already.
-bool Core::IsOneOfTwoVoters() const {
-  const auto stays_needed = [this](Index index) {
-    if (index < log_.memory_begin()) {
-      return false;
-    }
-    const Voters voters = VotersAfter(log_.At(index));
-    // A member that only looks recovering while it replays its log may have committed entries alone.
-    return voters == config_.voters ||
-           (voters == Voters{options_.id} && OwnDirectory().standing != Standing::kRecovering);
-  };
-  return config_.places.paired && IsVoter(options_.id) &&
-         std::ranges::all_of(log_.conf_changes(), stays_needed);
-}
-
 bool Core::Counts(MemberId id, const Directory& directory) const {
   MS_PLANT(kCountAnyDirectory, return true);
-  return HoldsPlace(id, directory) || IsOneOfTwoVoters();
+  return HoldsPlace(id, directory);
 }
 
 bool Core::MaySucceed(MemberId id) const {
@@ -178,6 +150,18 @@ Progress* Core::AcceptResponse(const Message& response) {
   return progress;
 }
 
+// A failed first join must not cost the quorum. Suppose that A is alone, and that B is added as a
+// voter. B responds, and A records B's directory. B then fails before it has served, and its
+// installer wipes the directory and tries again. The new directory would not count, and A could not
+// commit the entries that move the place without it. So the leader waits until B has served.
+//
+// A takes part in every majority of these two voters, so nothing that B forgets meanwhile is lost. With
+// more voters there is no such member, and the others can move the place, so the leader does not wait.
+bool Core::MayRecordFirstDirectory(MemberId id) const {
+  const bool is_in_every_majority = IsVoter(id) && config_.voters.size() == 2;
+  return !is_in_every_majority || options_.has_served(id);
+}
+
 std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) const {
   const std::optional<Place> place = RecordedPlace(id);
   const Directory& directory = progress.directory;
@@ -194,7 +178,10 @@ std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) cons
   if (directory.id == 0) {
     return std::nullopt;
   }
-  if (place ? place->directory == directory.id : HoldsPlace(id, directory)) {
+  if (!place && HoldsPlace(id, directory)) {
+    return MayRecordFirstDirectory(id) ? std::optional(Place{directory.id}) : std::nullopt;
+  }
+  if (place && place->directory == directory.id) {
     return Place{directory.id};
   }
   // A former holder is about to learn of its loss. It then stops, and returns with a new ID.
@@ -210,12 +197,10 @@ void Core::MaybeChangePlaces() {
   if (role_ != Role::kLeader || options_.directory == 0 || pending_conf_index_ > log_.applied()) {
     return;
   }
-  Places places{.paired = config_.voters.size() == 2 &&
-                          NextPlace(options_.id, progress_.at(options_.id)).has_value()};
-  if ((places.paired == config_.places.paired && std::ranges::all_of(progress_, is_current)) ||
-      !CommittedInOwnTerm()) {
+  if (std::ranges::all_of(progress_, is_current) || !CommittedInOwnTerm()) {
     return;
   }
+  Places places;
   // The entry has all places, because a member that ran etcd has missed the earlier entries.
   for (const auto& [id, progress] : progress_) {
     if (const std::optional<Place> place = NextPlace(id, progress)) {

@@ -113,7 +113,8 @@ class Progress {
 
   // Fields that Core reads and writes directly.
   Directory directory;  // The directory that this Progress describes, as of its last response.
-  // The commit index at the directory's first response, or nullopt if there has been none.
+  // The commit index at the directory's first response, or nullopt if there has been none. A new
+  // directory must acknowledge this index before the leader reserves the place for it (places.cc).
   std::optional<Index> catch_up_to;
   bool recent_active = false;  // The follower has responded since the last quorum check.
   bool was_active = false;     // The value of `recent_active` at the last quorum check.

@@ -43,6 +43,8 @@ struct ReadRound {
 
 class ReadRounds {
  public:
+  // Each round costs a heartbeat to every follower. The limit keeps a leader whose followers do not
+  // respond from sending ever more of them. Further reads wait, and then share one round.
   static constexpr size_t kRoundsMax = 64;
 
   explicit ReadRounds(uint64_t first_id) : last_id_(first_id - 1) {}

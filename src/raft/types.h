@@ -61,23 +61,23 @@ struct HardState {
 // The random ID of a data directory. It is 0 for a member that runs etcd.
 using DirectoryId = uint64_t;
 
-// Records which data directory holds a member's place in the cluster. See places.cc.
+// A member's place is its right to count toward a majority. Place records which data directory holds
+// that right. places.cc explains the protocol.
 struct Place {
   DirectoryId directory = 0;
-  bool reserved = false;  // True between the two entries that give the place to `directory`.
+  // True between the two entries that move the place to `directory`. The former directory no longer
+  // counts, and `directory` does not count yet.
+  bool reserved = false;
   friend bool operator==(const Place&, const Place&) = default;
 };
 
 // All recorded places. One log entry replaces them together.
 struct Places {
   std::map<MemberId, Place> members{};
-  // True if there are two voters, and both have acknowledged an entry that was appended after that
-  // change had taken effect. Each of them then has every committed entry.
-  bool paired = false;
   friend bool operator==(const Places&, const Places&) = default;
 };
 
-// What a data directory knows about its own place.
+// A data directory's standing is what it knows about its own place. It reports that in its messages.
 enum class Standing : uint8_t {
   kUnrecorded = 0,  // It knows neither that it holds the place, nor that it has lost data.
   kRecovering = 1,  // It has lost data or its place.
@@ -88,7 +88,9 @@ enum class Standing : uint8_t {
 struct Directory {
   DirectoryId id = 0;
   Standing standing = Standing::kUnrecorded;
-  Index as_of{};  // With kPlaced, a log index at which the directory held the place.
+  // With kPlaced, the log index of the sender's configuration. The receiver compares it with the
+  // index of its own configuration, to find out which of the two is newer.
+  Index as_of{};
   friend bool operator==(const Directory&, const Directory&) = default;
 };
 
@@ -185,8 +187,10 @@ struct Message {
   Buffer context{};
   // The sender's directory. A kApp may lose it, because etcd's msgappv2 stream has no room for it.
   Directory directory{};
-  // The receiver's directory as the sender knows it: the one that a heartbeat's `commit` rests on,
-  // the one that has asked for a vote, or, in a vote request, the one that holds the place.
+  // The ID of the receiver's directory as the sender knows it, or 0:
+  // - In a heartbeat, the directory whose acknowledgments the leader has used to compute `commit`.
+  // - In a vote response, the directory that has asked for the vote.
+  // - In a vote request, the directory that holds the receiver's place.
   DirectoryId to_directory = 0;
   Index checked_at{};  // In a kProp, the lowest Proposal::checked_at that is not 0.
   // What the member around Core adds for other Mainstay members, as a mainstay.MessageExtension.

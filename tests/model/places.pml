@@ -79,21 +79,6 @@
 #ifndef ONE_UNAPPLIED
 #define ONE_UNAPPLIED 1     // A candidate has at most one unapplied configuration in its log.
 #endif
-#ifndef PAIR_COUNTS_ANY
-#define PAIR_COUNTS_ANY 1   // One of two voters counts any directory of the other.
-#endif
-#ifndef PAIR_IS_SETTLED
-#define PAIR_IS_SETTLED 1   // It does so only if no unapplied change leaves it dispensable.
-#endif
-#ifndef YIELD_IF_SETTLED
-#define YIELD_IF_SETTLED 1  // The same condition holds for Yields().
-#endif
-#ifndef YIELD_TO_VOTER
-#define YIELD_TO_VOTER 1    // A voter does not yield to a removed member.
-#endif
-#ifndef PAIR_WAITS
-#define PAIR_WAITS 1        // The rules for two voters begin one configuration entry after the change.
-#endif
 
 // ---- Members and directories. A set has one bit for each element.
 
@@ -151,8 +136,6 @@ byte changes;
 #define Holds(c, d)       Has(entry[c].held, d)
 #define Recovering(c, d)  (Recorded(c, d) -> !Holds(c, d) : BornMarked(d))
 #define IsVoter(c, d)     Has(entry[c].voters, MemberOf(d))
-#define KeepsVoters(c)    (entry[entry[c].previous].voters == entry[c].voters)
-#define IsPair(c)         (Size(entry[c].voters) == 2 && (KeepsVoters(c) || !PAIR_WAITS))
 
 // The configuration that directory d knows to be committed is one of these two. A leader appends a
 // configuration only after it has applied the one before, and sends its commit index along.
@@ -197,12 +180,6 @@ inline FindStandings() {
   }
 }
 
-// The rule for two voters, for `me` in configuration c (Core::IsOneOfTwoVoters()).
-#define IsSettled(me, c)                        \
-  (entry[log[me]].voters == entry[c].voters || \
-   entry[log[me]].voters == Bit(MemberOf(me)) && !Recovering(c, me))
-#define CountsAny(me, c) (PAIR_COUNTS_ANY && IsPair(c) && (IsSettled(me, c) || !PAIR_IS_SETTLED))
-
 // True if directory d with the given standing counts in configuration c (Core::HoldsPlace()).
 #define Counts(c, d, says_placed, says_sound)                                        \
   (Recorded(c, d) -> !ONLY_HOLDER || Holds(c, d) ||                                  \
@@ -211,7 +188,7 @@ inline FindStandings() {
 
 // Sets `counted` to the directories that count for the leader or candidate `me`.
 inline FindCounted(me, applied) {
-  counted = (CountsAny(me, applied) -> Below(DIRECTORIES) : 0);
+  counted = 0;
   for (other : 0 .. DIRECTORIES - 1) {
     counted = counted | Counts(applied, other, Has(placed, other), Has(sound, other)) << other
   }
@@ -301,15 +278,9 @@ inline CheckHeartbeats() {
 
 // ---- Elections
 
-// A recovering one of two voters asks only that the log of candidate d reaches its commit index.
-#define Yields(me, c, d)                                                        \
-  (IsPair(c) && Recovering(c, me) && (IsSettled(me, c) || !YIELD_IF_SETTLED) && \
-   (IsVoter(c, d) || !YIELD_TO_VOTER) &&                                        \
-   entry[log[d]].index >= entry[(c > Oldest(me) -> c : Oldest(me))].index)
-
 // True if `me` in configuration c votes for d in configuration `view` (Core::HandleVoteRequest()).
-#define Grants(me, c, d, view)                \
-  ((log[d] >= log[me] || Yields(me, c, d)) && \
+#define Grants(me, c, d, view) \
+  (log[d] >= log[me] &&        \
    (!REFUSE_DISPLACED || Holds(view, d) || Counts(c, d, false, !Recovering(view, d))))
 
 #define MayCampaign(d, view)                                                           \
@@ -463,12 +434,6 @@ inline Step(me, last) {
      :: d_step { MemberOf(me) == 1 && MayName(entry[newest].previous, NEW) -> ChangePlace(NEW) }
      :: true
      fi
-  :: d_step {
-       MayReconfigure && me == leader && Size(entry[newest].voters) == 2 &&
-           !IsPair(entry[newest].config) ->
-       AppendConfig();
-       printf("entry %d pairs the two voters\n", newest)
-     }
   :: d_step {
        MayReconfigure && changes < CHANGES && me < MEMBERS &&
            !(IsVoter(newest, me) && Size(entry[newest].voters) == 1) ->

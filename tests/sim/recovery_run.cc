@@ -2,6 +2,7 @@
 // members pause, and a supervisor restarts every member that exits. RecoveryChecker judges the
 // result. See docs/internals/simulator.md.
 #include <algorithm>
+#include <limits>
 
 #include "fmt/format.h"
 
@@ -238,6 +239,7 @@ class RecoveryRun {
   // others. All members of that lineage must serve, and have its writes.
   void Heal() {
     Pass(kLengthMax + seconds(8));
+    RecoverQuorumOfTwo();
     const Host* kept = nullptr;
     for (const DataState state : {kRecovered, kSound}) {
       for (const Host& host : hosts_) {
@@ -261,9 +263,7 @@ class RecoveryRun {
            (host.node->server().lineage().id != 0 && host.node->server().lineage().id != lineage));
       const bool strayed =
           joined_other || (host.served_at > host.changed_at && host.lineage.id != lineage);
-      const bool may_rejoin = host.joins || view->Voters().size() > 2;
-      const bool heals_itself =
-          host.state == kSound || (host.state == kEmptied && !strayed && may_rejoin);
+      const bool heals_itself = host.state == kSound || (host.state == kEmptied && !strayed);
       if (MemberAt(*view, *host.node) == nullptr) {
         SetState(host, kUnused);
       } else if (lineage == checker_.original() ? !heals_itself : host.lineage.id != lineage) {
@@ -283,6 +283,57 @@ class RecoveryRun {
         checker_.CheckWrites(host);
       }
     }
+  }
+
+  // Recovers a cluster of two voters in which one has lost its directory, unless an earlier recovery
+  // serves already.
+  void RecoverQuorumOfTwo() {
+    if (options_.members != 2 || std::ranges::any_of(hosts_, [](const Host& host) {
+          return (host.state == kSound || host.state == kRecovered) && Serves(host);
+        })) {
+      return;
+    }
+    for (Host& survivor : hosts_) {
+      if (survivor.state != kSound || !survivor.node->running()) {
+        continue;
+      }
+      const auto view = survivor.node->server().Members();
+      const auto is_voter = [&view](const Host& host) {
+        const membership::Member* const member = MemberAt(*view, *host.node);
+        return member != nullptr && !member->is_learner;
+      };
+      const auto lost = std::ranges::find_if(
+          hosts_, [&](const Host& host) { return is_voter(host) && host.state != kSound; });
+      if (view->Voters().size() == 2 && is_voter(survivor) && lost != hosts_.end()) {
+        return RecoverQuorum(survivor, *lost);
+      }
+    }
+  }
+
+  // Follows the steps of `recover-quorum` in the form that the Helm chart uses, which is a forced
+  // start. The survivor has taken part in every majority, so it must keep every acknowledged write.
+  void RecoverQuorum(Host& survivor, Host& lost) {
+    MS_LOG(kInfo, "simulator: recover the quorum").Num("host", survivor.node->number());
+    for (Host& host : hosts_) {
+      SetState(host, &host == &survivor ? kRecovered : kUnused);
+    }
+    member::Options& flags = survivor.node->options();
+    flags.force_new_cluster = flags.force_always = true;
+    Await(survivor, "serve after the recovery of its quorum", [&] { return Serves(survivor); });
+    flags.force_new_cluster = flags.force_always = false;
+
+    SetState(lost, kEmptied);
+    lost.node->EraseDataDir();
+    lost.joins = true;
+    Await(lost, "join the recovered cluster", [&] {
+      if (survivor.node->ready() && !MemberAt(*survivor.node->server().Members(), *lost.node)) {
+        cluster_.client_network.ChangeMembers(
+            survivor.node->number(), {.kind = Change::kAdd, .peer_urls = FlagOf(lost).peer_urls},
+            seconds(1), [](const Response&) {});
+      }
+      return Serves(lost) && Serves(survivor);
+    });
+    survivor.kept_revision = lost.kept_revision = std::numeric_limits<int64_t>::max();
   }
 
   // ---- Faults
@@ -330,8 +381,9 @@ class RecoveryRun {
 
   // ---- The operator's actions. Each does nothing if it does not apply to the host.
 
-  // Returns true if the guarantees cover the loss of this directory. They do while a majority of
-  // the voters, or one of two, is sound. A recovered directory may be the only one of its lineage.
+  // Returns true if the loss of this directory must not lose a write. That holds while a majority of
+  // the voters is sound. It also holds for one of two, after RecoverQuorumOfTwo(). A recovered
+  // directory may be the only one of its lineage.
   bool MayLose(const Host& host) {
     const auto is_lost = [&](const Host& one) {
       return IsMember(one) && (&one != &learner() || promoting_) &&
@@ -355,8 +407,8 @@ class RecoveryRun {
     if (MayLose(host) || host.state == kMovedAway) {
       SetState(host, IsMember(host) ? kEmptied : kMovedAway);
       host.node->EraseDataDir();
-      // One of two voters rejoins only if the operator tells it to. After a move, its old flags would
-      // make it create a cluster together with the old host.
+      // The operator may tell one of two voters to join, although that cannot restore the quorum.
+      // After a move, its old flags would make it create a cluster together with the old host.
       const bool is_one_of_two = options_.members == 2 && IsMember(host);
       host.joins = host.joins || (is_one_of_two && (moving_ != nullptr || world_.Chance(60)));
     }

@@ -193,32 +193,86 @@ void LoseTheSecondCopy(Rig& rig, const std::string& lost) {
   rig.Run(seconds(30));
 }
 
-// The follower does not know that the move is committed, so it still lists the old address.
-TEST(RecoveryTest, TheOldHostOfOneOfTwoVotersDoesNotServeAfterAMove) {
-  Rig rig(1, 2);
+// The followers have not applied the move when the old host asks them, so they list its address.
+TEST(RecoveryTest, TheOldHostDoesNotServeAfterAMoveThatItsPeersApplyLate) {
+  Rig rig(1, 3);
   ASSERT_TRUE(rig.AllServeEverything());
-  const int leader = rig.cluster.Leader(), follower = 1 - leader;
+  const int leader = rig.cluster.Leader(), b = (leader + 1) % 3, c = (leader + 2) % 3;
   Node& old_host = rig.node(static_cast<uint64_t>(leader));
   member::JoinedCluster joined{old_host.cluster_id(), old_host.id(), {}, /*served_before=*/true};
   for (const auto& node : rig.cluster.nodes) {
     joined.members.push_back({node->id(), {Network::PeerUrlOf(node->number())}});
   }
-  rig.cluster.network.Cut(follower, leader);
+  for (const auto& [from, to] : {std::pair(b, leader), {c, leader}, {b, c}, {c, b}}) {
+    rig.cluster.network.Cut(from, to);
+  }
   rig.cluster.client_network.ChangeMembers(
       leader, {member::MemberChange::Kind::kUpdate, old_host.id(), {"http://moved:2380"}},
       seconds(1), [](const Response&) {});
   rig.Run(milliseconds(100));
   old_host.Kill();
   old_host.Replace(joined);
-  rig.cluster.network.Heal(follower, leader);
+  rig.cluster.network.Heal(b, leader);
+  rig.cluster.network.Heal(c, leader);
   Status exit;
   old_host.on_exit = [&exit](const Status& why) { exit = why; };
   ASSERT_EQ(old_host.Start(), Status());
+  rig.Run(seconds(5));
+  ASSERT_EQ(exit, Status());
+  rig.cluster.network.Heal(b, c);
+  rig.cluster.network.Heal(c, b);
   for (int i = 0; i < 3000 && exit.ok(); ++i) {
     rig.Run(milliseconds(10));
     ASSERT_FALSE(old_host.ready());
   }
   EXPECT_THAT(exit.ToString(), HasSubstr("has moved to http://moved:2380"));
+}
+
+// An installer adds a voter to a cluster of one, and kills it at some moment of its first start. It
+// then tries again, with the same directory or with a wiped one. The first voter has no quorum
+// without the second, so it could not give the place to another directory.
+TEST(RecoveryTest, ASecondVoterJoinsAfterAFailedFirstAttempt) {
+  int wiped_after_response = 0;
+  for (uint64_t seed = 1; seed <= SeedCount(60); ++seed) {
+    SCOPED_TRACE(seed);
+    Rig rig(seed, 2);
+    Node &first = rig.node(0), &second = rig.node(1);
+    first.options().initial_cluster.resize(1);
+    ASSERT_EQ(first.Start(), Status());
+    rig.Run(seconds(5));
+    rig.Write(rig.random().Below(40));
+    rig.cluster.client_network.ChangeMembers(0, {.peer_urls = {Network::PeerUrlOf(1)}}, seconds(1),
+                                             [](const Response&) {});
+    rig.Run(milliseconds(200));
+    const auto view = first.server().Members();
+    ASSERT_EQ(view->Voters().size(), 2u);
+    member::JoinedCluster joined{view->cluster_id, view->Others(first.id()).front(), {}, false};
+    for (const auto& [id, member] : view->members) {
+      joined.members.push_back({id, member.peer_urls});
+    }
+    const auto has_served = [&] {
+      return !first.server().Members()->Find(joined.self)->client_urls.empty();
+    };
+
+    second.Replace(joined);
+    ASSERT_EQ(second.Start(), Status());
+    const auto has_responded = [&] {
+      return first.server().PinState().conf_state.places.members.contains(first.id());
+    };
+    // The first voter records its own place as soon as the second has responded.
+    for (int i = 0; i < 100'000 && !has_responded() && !has_served(); ++i) {
+      rig.Run(std::chrono::microseconds(100));
+    }
+    rig.Kill(1);
+    rig.Run(seconds(rig.random().Below(4)));
+    if (!has_served() && seed % 4 != 0) {
+      wiped_after_response += has_responded() ? 1 : 0;
+      second.Replace(joined);
+    }
+    ASSERT_TRUE(rig.AllServeEverything());
+    EXPECT_EQ(second.server().PinState().conf_state.places.members.size(), 2u);
+  }
+  EXPECT_GT(wiped_after_response, 0);
 }
 
 TEST(RecoveryTest, AMemberThatLostItsWalDoesNotVote) {

@@ -66,9 +66,8 @@ std::string_view JoinAdvice(const Config& config, std::string_view endpoint, con
     return "--join needs a member with a quorum; check the cluster's health and the firewall";
   }
   if (says("etcdserver: no leader")) {
-    return "--join needs a quorum; if this member is one of two voters and has lost its data, "
-           "start it without --join, with --initial-cluster-state existing and both voters in "
-           "--initial-cluster";
+    return "--join needs a quorum; if the other members cannot have one without this member, as in "
+           "a cluster of two, run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md";
   }
   if (!SplitUrl(endpoint).is_tls()) {
     return says(net::kNoGrpcResponse)

@@ -72,8 +72,8 @@ void LogRepair::Tick(MonoTime now) {
     MS_LOG(kWarn, "waiting for another member to become the leader")
         .Str("if-none-can", "run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md");
   }
-  // The other one of two voters may have needed this member's help to learn that it has moved. The
-  // list that Admit() has seen was then outdated, but this member's own list is now current.
+  // Admit() may have seen the list of a candidate that had not applied this member's move yet. This
+  // member's own list is now current, so check again.
   if (c_.shared.repair.log() == LogPhase::kCaughtUp && !unmarking_.running() &&
       !StopIfMoved(c_.cluster.view()->Find(c_.self))) {
     unmarking_ = RemoveMarker();

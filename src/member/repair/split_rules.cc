@@ -68,8 +68,7 @@ Ruling RuleOnEmpty(const OwnSide& own, const Rival& rival, const membership::Mem
     if (HasMoved(own.self, *place)) {
       return Ruling::kRefuseMoved;
     }
-    // A peer without a quorum may be left over from before a recovery. That holds even for the other
-    // one of two voters, so only the operator may tell this member to join it.
+    // A peer without a quorum may be left over from before a recovery.
     return rival.has_quorum ? Ruling::kRejoin : Ruling::kAwaitQuorum;
   }
   if (has_partners) {

@@ -18,9 +18,8 @@ namespace {
 Status RefuseStart(Ruling ruling, const OwnSide& own, const Rival& rival) {
   constexpr char kLostDataAdvice[] =
       "this member has lost its data directory; check --data-dir. It rejoins at its next start if "
-      "the other members have a quorum by then. As one of two voters, it instead needs an empty "
-      "--data-dir, --initial-cluster-state existing and both voters in --initial-cluster. "
-      "Otherwise see docs/operations/quorum-loss.md";
+      "the other members have a quorum by then. If they cannot have one without this member, as in "
+      "a cluster of two, run `mainstayctl recover-quorum`; see docs/operations/quorum-loss.md";
   return WithAdvice(FailedPrecondition(ExplainRuling(ruling, own, rival)),
                     ruling == Ruling::kAwaitQuorum ? kLostDataAdvice : kOneClusterAdvice);
 }

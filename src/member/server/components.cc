@@ -49,6 +49,11 @@ raft::CoreOptions CoreOptionsOf(const Context& context, const BootResult& boot) 
   raft::CoreOptions core;
   core.id = context.self;
   core.directory = boot.directory;
+  core.has_served = [&cluster = context.cluster](MemberId id) {
+    const std::shared_ptr<const membership::View> view = cluster.view();
+    const membership::Member* const member = view->Find(id);
+    return member != nullptr && !member->client_urls.empty();
+  };
   core.election_ticks = ElectionTicksOf(options);
   core.heartbeat_ticks = 1;
   core.seed = context.random.Next64();

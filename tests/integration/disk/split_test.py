@@ -148,16 +148,6 @@ class SplitTest(SplitTestCase):
         m1.launch()
         self.assert_rejoins(m1, written)
 
-    def test_one_of_two_voters_returns_from_a_lost_disk(self):
-        *members, written = self.grown(2)
-        members[0].lose_disk()
-        self.assertIn('has already been bootstrapped', members[0].startup_error())
-        self.assertIn('As one of two voters', members[0].log())
-        for member in members:
-            member.lose_disk()
-            member.start(*initial_cluster(*members), '--initial-cluster-state=existing')
-            self.assertEqual(member.contents(), written)
-
     def test_the_old_host_of_a_moved_member_is_refused_even_while_the_peers_are_silent(self):
         m1, m2, old = self.cluster(3).start()
         member_id = old.call('maintenance/status', {})['header']['member_id']

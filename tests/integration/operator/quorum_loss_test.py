@@ -96,6 +96,34 @@ class QuorumLossTest(FastTestCase):
         behind.expect_log('this member is now a voter')
         self.assertEqual(behind.contents(), WRITES)
 
+    def test_a_cluster_of_two_that_loses_a_disk_is_recovered_with_all_writes(self):
+        emptied, survivor = self.cluster(2).start()
+        emptied.put(WRITES)
+        emptied.lose_disk()
+        self.assertIn('has already been bootstrapped', emptied.startup_error())
+        self.assertIn('as in a cluster of two, run `mainstayctl recover-quorum`', emptied.log())
+
+        # Telling the emptied member to join does not bring the quorum back.
+        shutil.rmtree(emptied.dir)
+        emptied.launch('--initial-cluster-state=existing')
+        emptied.expect_log('run `mainstayctl recover-quorum`')
+        survivor.expect_log('the quorum is lost: run `mainstayctl recover-quorum`')
+        status = survivor.try_ctl('status')
+        self.assertEqual(status.returncode, 1)
+        self.assertIn('no quorum', status.stdout)
+        self.assertIn('recover-quorum', status.stdout)
+
+        plan = self.plan([survivor, emptied])
+        self.assertIn(f'Newest:  {survivor.name}', plan)
+        self.follow(plan, survivor)
+        self.assertEqual(survivor.contents(), WRITES)
+        shutil.rmtree(emptied.dir)
+        emptied.start(re.search(r'--join=\S+', plan)[0])
+        emptied.expect_log('this member is now a voter')
+        written = WRITES | emptied.put({'new': 'v'})
+        for member in survivor, emptied:
+            self.assertEqual(member.contents(), written)
+
     def test_entries_after_the_commit_index_are_kept_and_no_login_is_needed(self):
         cluster = self.cluster(2, '--election-timeout=3000')
         leader, other = cluster.start()

@@ -296,7 +296,7 @@ void RandomCluster::Heal() {
       return;
     }
   }
-  stranded_ = StrandedByRemoval() || StrandedByLoss();
+  stranded_ = StrandedByRemoval() || LostQuorum();
   if (!stranded_) {
     Fail("no agreement after the faults ended");
   }
@@ -321,24 +321,25 @@ bool RandomCluster::StrandedByRemoval() {
   });
 }
 
-// Recognizes another known limitation. One of two voters has lost its directory during a change of the
-// voters. The other is not paired yet, or has a change that it does not know to be committed.
-bool RandomCluster::StrandedByLoss() {
-  return std::ranges::any_of(members_, [this](const auto& member) {
-    const StoreState& store = member->store();
-    const auto is_open_change = [&store](const Entry& entry) {
-      return entry.index > store.applied.index && entry.is_conf_change() &&
-             !PlacesOf(*DecodeChangeOf(entry));
-    };
-    return store.conf.voters.size() == 2 && HasMember(store.conf.voters, lost_) &&
-           At(lost_).core().recovering() &&
-           (!store.conf.places.paired || std::ranges::any_of(member->view(), is_open_change));
+// Returns true if one of two voters has lost its directory. The other has then lost its quorum, and
+// only an operator can help. The safety checks apply all the same.
+bool RandomCluster::LostQuorum() {
+  return std::ranges::any_of(members_, [this](const auto& survivor) {
+    const ConfState& conf = survivor->store().conf;
+    if (survivor->id() == lost_ || conf.voters.size() != 2 ||
+        !HasMember(conf.voters, survivor->id()) || !HasMember(conf.voters, lost_)) {
+      return false;
+    }
+    const auto place = conf.places.members.find(lost_);
+    return place == conf.places.members.end()
+               ? At(lost_).core().recovering()
+               : place->second != Place{At(lost_).options().directory};
   });
 }
 
 bool RandomCluster::AllHoldTheirPlaces() {
   const ConfState& conf = NewestStore().conf;
-  Places expected{.paired = conf.voters.size() == 2};
+  Places expected;
   for (const auto& member : members_) {
     if (IsMember(conf, member->id())) {
       expected.members[member->id()] = {member->options().directory};

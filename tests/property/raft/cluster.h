@@ -74,7 +74,7 @@ class RandomCluster {
   const StoreState& NewestStore() const;
   bool AllHoldTheirPlaces();
   bool StrandedByRemoval();
-  bool StrandedByLoss();
+  bool LostQuorum();
 
   void Check(TestMember& member);
   void CheckWritten(TestMember& member);

@@ -19,7 +19,6 @@ class PlacesTest : public testing::Test {
     for (const uint64_t id : voters) {
       setup.places.members[MemberId(id)] = {id};
     }
-    setup.places.paired = voters.size() == 2;
     return setup;
   }
 
@@ -198,23 +197,40 @@ TEST_F(PlacesTest, ADisplacedMemberLeadsOnlyIfItIsTheOnlyVoter) {
   EXPECT_EQ(PlaceOf(1), Place{kNew});
 }
 
-TEST_F(PlacesTest, OneOfTwoVotersCountsAnyDirectoryUntilAMembershipChange) {
+TEST_F(PlacesTest, TwoVotersHaveNoQuorumAfterOneHasLostItsDirectory) {
   Start(Placed({1, 2}));
-  EXPECT_TRUE(WinsPreVoteWith(kEmptied));
-  member_->Lead();
-  Acknowledge(2, kSecond);
-  ProposeChange(ConfChangeType::kAddNode, 3);
-  EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
+  EXPECT_FALSE(WinsPreVoteWith(kEmptied));
+  EXPECT_FALSE(WinsPreVoteWith(kUnaware));
+
+  Start(Placed({1, 2})).Lead();
+  EXPECT_FALSE(Acknowledge(2, kEmptied));
+  member_->Tick(2 * CoreOptions().election_ticks);
+  EXPECT_NE(core().role(), Role::kLeader);
+  EXPECT_EQ(PlaceOf(2), Place{2});
 }
 
-TEST_F(PlacesTest, ANewPairCountsAnyDirectoryOnlyAfterBothHaveAcknowledgedAnotherEntry) {
-  Start(Placed()).Lead();
-  ProposeChange(ConfChangeType::kRemoveNode, 3);
-  Acknowledge(2, kSecond);
-  ASSERT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
-  EXPECT_FALSE(core().Counts(MemberId(2), kEmptied));
-  EXPECT_TRUE(Acknowledge(2, kSecond));
-  EXPECT_TRUE(core().Counts(MemberId(2), kEmptied));
+TEST_F(PlacesTest, ASecondVoterMayChangeItsDirectoryUntilItHasServed) {
+  bool served = false;
+  Start({.voters = {1, 2},
+         .options = {.directory = 1, .has_served = [&served](MemberId) { return served; }}})
+      .Lead();
+  for (const DirectoryId attempt : {DirectoryId{2}, kNew}) {
+    member_->Propose("x");
+    EXPECT_TRUE(Acknowledge(2, {attempt, kUnrecorded}));
+    EXPECT_TRUE(Acknowledge(2, {attempt, kUnrecorded}));
+    EXPECT_EQ(PlaceOf(2), Place{});
+  }
+  served = true;
+  Acknowledge(2, kUnaware);
+  EXPECT_TRUE(Acknowledge(2, kUnaware));
+  EXPECT_EQ(PlaceOf(2), Place{kNew});
+}
+
+TEST_F(PlacesTest, AThirdVoterIsRecordedBeforeItHasServed) {
+  Start({.options = {.directory = 1, .has_served = [](MemberId) { return false; }}}).Lead();
+  Acknowledge(3, {3, kUnrecorded});
+  EXPECT_TRUE(Acknowledge(3, {3, kUnrecorded}));
+  EXPECT_EQ(PlaceOf(3), Place{3});
 }
 
 TEST_F(PlacesTest, TheVotersDoNotChangeIfTheHoldersWouldBeNoMajority) {
@@ -228,34 +244,12 @@ TEST_F(PlacesTest, TheVotersDoNotChangeIfTheHoldersWouldBeNoMajority) {
   }
 }
 
-TEST_F(PlacesTest, ANewDirectoryCanCommitThePendingRemovalOfOneOfTwoVoters) {
-  Start(Placed({1, 2})).Lead();
-  ProposeChange(ConfChangeType::kRemoveNode, 2);
-  EXPECT_TRUE(Acknowledge(2, kEmptied));
-  EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 1u);
-}
-
-TEST_F(PlacesTest, TwoVotersChangeMembersOnlyIfBothHoldTheirPlaces) {
-  Start(Placed({1, 2})).Lead();
-  ProposeChange(ConfChangeType::kAddNode, 3);
-  Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), kEmptied);
-  ProposeChange(ConfChangeType::kAddNode, 3);
-  EXPECT_TRUE(Acknowledge(2, kEmptied));
-  EXPECT_EQ(core().GetStatus().conf_state.voters.size(), 2u);
-}
-
-TEST_F(PlacesTest, ARecoveringOneOfTwoVotersInsistsOnlyOnCommittedEntries) {
-  Start({.voters = {1, 2},
-         .places = {.paired = true},
-         .log = {1, 1},
-         .term = 1,
-         .commit = 1,
-         .options = {.directory = kNew}});
-  EXPECT_FALSE(GrantsVoteTo(kSecond, Id(1, 1)));
-  core().BeginRecovery();
-  EXPECT_FALSE(GrantsVoteTo(kSecond, Id(0, 0)));
-  EXPECT_FALSE(GrantsVoteTo(kThird, Id(1, 1), /*from=*/3));
-  EXPECT_TRUE(GrantsVoteTo(kSecond, Id(1, 1)));
+TEST(PlacesJsonTest, TheKeyPairedOfRelease040IsIgnored) {
+  const Places expected{{{MemberId(1), {7}}, {MemberId(2), {8, true}}}};
+  EXPECT_EQ(
+      PlacesFromJson(R"({"paired":true,"places":[{"member":1,"directory":7,"reserved":false},)"
+                     R"({"member":2,"directory":8,"reserved":true}]})"),
+      expected);
 }
 
 }  // namespace

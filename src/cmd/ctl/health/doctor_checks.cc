@@ -55,8 +55,10 @@ void CheckFailureTolerance(const ClusterFacts& facts, Findings& out) {
   const bool all_healthy = status.healthy_voters() == status.voters();
   const int tolerance = status.failure_tolerance();
   out.Add(VerdictOf(tolerance < 0, tolerance == 0 || !all_healthy), HealthLine(status),
-          tolerance < 0 ? "Start or reconnect the missing voters. If they are lost for good, see "
-                          "docs/operations/quorum-loss.md."
+          tolerance < 0
+              ? "Start or reconnect the missing voters. If they or their data are lost for "
+                "good, run `mainstayctl recover-quorum`. See "
+                "docs/operations/quorum-loss.md."
           : all_healthy && !status.broken_links().empty()
               ? "Repair the broken links before you stop a member."
           : all_healthy ? "Run three or five voters. See docs/operations/replace-member.md."
