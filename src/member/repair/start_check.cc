@@ -1,6 +1,5 @@
 #include "member/repair/start_check.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "fmt/format.h"
@@ -120,32 +119,6 @@ Status CheckEmptyStart(Options& options,
   return mark ? PutMemberAside(env.files, dir, env.random.Next64()) : absl::OkStatus();
 }
 
-// Returns true if this member has begun its lineage with --force-new-cluster. At most one member of a
-// cluster has done so.
-bool HasForcedLineage(FileSystem& files, const DataDir& dir) {
-  const auto self = ReadMemberId(files, dir.member).value_or(std::nullopt);
-  const auto stored = ReadLineage(files, dir.member).value_or(std::nullopt);
-  return self && stored && stored->lineage.origin == ForcedOrigin(self->member);
-}
-
-// Returns true if the cluster has two voters that have served, and no member responds.
-bool HasLostOnlyPartner(const Environment& env, const DataDir& dir) {
-  membership::Cluster copy(membership::Cluster::Options{});
-  if (!env.get_from_peer || dir.log_incomplete ||
-      !LoadMembersCopy(env.files, dir.member, &copy).ok()) {
-    return false;
-  }
-  const auto responds = [&env](const std::string& url) {
-    return env.get_from_peer(url, transport::kMembersRoute.path).ok();
-  };
-  const std::shared_ptr<const membership::View> view = copy.view();
-  return view->members.size() == 2 && view->Learners().empty() &&
-         std::ranges::none_of(view->members, [&](const auto& entry) {
-           return entry.second.client_urls.empty() ||
-                  std::ranges::any_of(entry.second.peer_urls, responds);
-         });
-}
-
 // Clears the flags in `options` that are left over from an earlier recovery. Returns the position
 // in which a remaining --force-new-cluster is judged.
 StatusOr<Position> IgnoreLeftoverForce(Options& options,
@@ -161,10 +134,7 @@ StatusOr<Position> IgnoreLeftoverForce(Options& options,
   if (earlier.with_override && std::exchange(options.force_despite_quorum, false)) {
     MS_LOG(kWarn, "ignoring a leftover --force-new-cluster-despite-quorum").Str("advice", advice);
   }
-  // A manager of two nodes forces the same survivor after each failure. The survivor has every
-  // acknowledged write. The other node ignores a leftover flag, so the two cannot both take effect.
-  if (earlier.used_here && !options.force_despite_quorum &&
-      !(HasForcedLineage(env.files, dir) && HasLostOnlyPartner(env, dir))) {
+  if (earlier.used_here && !options.force_despite_quorum) {
     MS_LOG(kWarn, "ignoring --force-new-cluster, because the previous start had the flag too")
         .Str("advice", advice);
     options.force_new_cluster = false;

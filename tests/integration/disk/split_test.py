@@ -290,26 +290,20 @@ class SplitTest(SplitTestCase):
         )
         member.restart(FORCE, '--force-new-cluster-always')
 
-    def test_a_leftover_flag_on_both_of_two_voters_forces_only_the_last_survivor_again(self):
+    def test_the_survivor_of_two_voters_is_forced_again_only_by_the_flag_for_managers(self):
         m1, m2 = self.cluster(2).members
         m1.start(*initial_cluster(m1))
         m1.restart(FORCE)
         m2.flags.append(FORCE)
         grow(m1, m2)
         written = m2.put({'old': 'v'})
-        copies = [member.dir / 'member/members.copy' for member in (m1, m2)]
-        wait_until(
-            lambda: all(
-                copy.exists() and copy.read_bytes().count(b'clientURLs') == 2 for copy in copies
-            ),
-            m1.log,
-        )
         m1.kill()
         m2.kill()
-        m2.launch()
-        m2.expect_log('ignoring --force-new-cluster')
-        m2.kill()
-        m1.start(FORCE)
+        for member in m2, m1:
+            member.launch(FORCE)
+            member.expect_log('ignoring --force-new-cluster')
+            member.kill()
+        m1.start(FORCE, '--force-new-cluster-always')
         self.assertEqual(m1.contents(), written)
 
     def test_a_restore_of_one_member_wins_over_a_quorum_only_with_the_override(self):
