@@ -40,6 +40,7 @@ StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChange& ch
                    change.node_id);
     }
   }
+  // Without a voter, nothing could ever be committed again.
   if (out.voters.empty()) {
     return FailedPrecondition("removed all voters");
   }

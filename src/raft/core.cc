@@ -26,8 +26,9 @@ bool HasNoTerm(MessageType type) {
 // Makes the queued message `earlier` stand for `later` too, and returns true, if that is possible.
 // Acknowledging an index also acknowledges all lower indexes.
 bool Absorb(Message& earlier, const Message& later) {
-  if (later.type != MessageType::kAppResp || earlier.type != later.type || earlier.to != later.to ||
-      earlier.term != later.term) {
+  const bool both_acknowledge = later.type == MessageType::kAppResp && earlier.type == later.type;
+  const bool for_same_leader = earlier.to == later.to && earlier.term == later.term;
+  if (!both_acknowledge || !for_same_leader) {
     return earlier == later;
   }
   earlier.index = std::max(earlier.index, later.index);
@@ -58,7 +59,7 @@ Core::Core(const CoreOptions& options, InitialState initial)
   // the outdated WAL.
   term_ = std::max(term_, log_.last_id().term);
   if (term_ != initial.hard_state.term) {
-    vote_ = kNoMember;
+    vote_ = kNoMember;  // The stored vote belongs to an earlier term.
   }
   // A leader appends a configuration change only after the previous one is committed. A crash may have
   // lost that commit index, and this member must not campaign while it is two configurations behind.
@@ -409,6 +410,7 @@ void Core::LogRead(const LogRequest& request, std::vector<Entry> entries) {
     LoadedForPeer(request, std::move(entries));
     return;
   }
+  // A snapshot that arrived during the read has made these entries unnecessary.
   if (!std::exchange(apply_log_requested_, false) || request.first != log_.applying().Next()) {
     return;
   }
@@ -481,12 +483,16 @@ bool Core::HasOutput() const {
   const bool sends_pending = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
     return peer.second.pending_send != PendingSend::kNone;
   });
-  return conflict_ || !messages_.empty() || !after_persist_.empty() ||
-         log_.has_entries_to_persist() || snapshot_ || now != prev_hard_state_ ||
-         !loaded_.empty() || log_.has_committed() ||
-         (!apply_log_requested_ && log_.NeededForApply(options_.id)) || !read_results_.empty() ||
-         reads_to_start || sends_pending || !log_requests_.empty() || !snapshot_requests_.empty() ||
-         SoftState{.role = role_, .leader = leader_, .term = term_} != prev_soft_state_;
+  const bool to_send =
+      !messages_.empty() || !after_persist_.empty() || sends_pending || !snapshot_requests_.empty();
+  const bool to_persist = log_.has_entries_to_persist() || snapshot_ || now != prev_hard_state_;
+  const bool to_apply = !loaded_.empty() || log_.has_committed();
+  const bool to_load =
+      !log_requests_.empty() || (!apply_log_requested_ && log_.NeededForApply(options_.id));
+  const bool to_report =
+      conflict_ || !read_results_.empty() ||
+      SoftState{.role = role_, .leader = leader_, .term = term_} != prev_soft_state_;
+  return to_send || to_persist || to_apply || to_load || to_report || reads_to_start;
 }
 
 CoreStatus Core::GetStatus() const {

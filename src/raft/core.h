@@ -212,7 +212,8 @@ class Core {
   void CheckInvariants() const;
 
   // The maximum number of pending kReadIndex requests from other members. Further requests are
-  // dropped, and their senders retry. This bounds the memory of a leader that cannot reach a quorum.
+  // dropped, and their senders retry. This bounds the memory of a leader that cannot reach a
+  // quorum.
   static constexpr size_t kRemoteReadsMax = 4096;
 
  private:
@@ -251,8 +252,8 @@ class Core {
   void Hold(Message&& message);
   void ReleaseHeld(uint64_t seq);
   bool DiskStalled() const;
-  // Returns the time after which an unanswered request for a vote or a read index is repeated. It is
-  // well below the default election timeout, which is what a lost request would cost otherwise.
+  // Returns the time after which an unanswered request for a vote or a read index is repeated. It
+  // is well below the default election timeout, which is what a lost request would cost otherwise.
   int RetryTicks() const { return 3 * options_.heartbeat_ticks; }
 
   // ---- Elections (election.cc)

@@ -25,10 +25,14 @@ void Core::TickFollower() {
   }
 }
 
+// Returns true if this member may campaign. A member that could not do a leader's work must leave
+// the term to another one. Until a received snapshot is durable, the member's log claims entries
+// that a crash would lose. With a stalled disk, it could not sync its term or its entries.
 bool Core::Promotable() const {
   const bool snapshot_pending = snapshot_ || snapshot_seq_ != 0;
-  return IsVoter(options_.id) && !snapshot_pending && !DiskStalled() && may_lead_ &&
-         OwnDirectory().standing != Standing::kRecovering;
+  const bool storage_is_ready = !snapshot_pending && !DiskStalled() && may_lead_;
+  return IsVoter(options_.id) && storage_is_ready &&
+         OwnDirectory().standing != Standing::kRecovering;  // I3 in places.cc
 }
 
 void Core::Campaign() {
@@ -61,7 +65,8 @@ void Core::StartElection(bool pre_vote, bool transfer) {
   if (early) {
     // This member is campaigning because its connection to the leader broke. The other members may
     // not have noticed the leader's failure yet, and would then ignore this pre-vote. Shorten the
-    // election timeout, so that the pre-vote is retried soon.
+    // election timeout, so that the pre-vote is retried soon. Two ticks for each voter give all
+    // others their turn first (see CampaignWithin()).
     const auto soon = static_cast<int>(2 * config_.voters.size());
     election_timeout_ = std::min(election_timeout_, soon);
   }
@@ -72,6 +77,7 @@ void Core::StartElection(bool pre_vote, bool transfer) {
     votes_[options_.id] = true;
     TallyVotes();
   } else {
+    // The member's own vote counts only once it is durable, like any other.
     SendAfterPersist(Make(MessageType::kVoteResp, options_.id));
   }
 }
@@ -119,8 +125,9 @@ void Core::HandleVoteRequest(const Message& message) {
   const bool pre_vote = message.type == MessageType::kPreVote;
   // A member votes for at most one candidate per term (Election Safety, Raft paper 5.2). This limit
   // does not apply to a pre-vote for a later term, because a pre-vote is not binding.
-  const bool free_to_vote = vote_ == message.from || (vote_ == kNoMember && leader_ == kNoMember) ||
-                            (pre_vote && message.term > term_);
+  const bool repeats_vote = vote_ == message.from;
+  const bool term_is_open = vote_ == kNoMember && leader_ == kNoMember;
+  const bool free_to_vote = repeats_vote || term_is_open || (pre_vote && message.term > term_);
   Message response =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
   response.to_directory = message.directory.id;
@@ -170,7 +177,8 @@ void Core::HandleVoteResponse(const Message& message) {
   if (pre_vote && !message.reject && message.term != term_.Next()) {
     return;
   }
-  // A late vote for a lost directory says nothing about this log.
+  // A late vote for a lost directory of this member was granted to that directory's log, which may
+  // have had entries that this one lacks.
   if (message.to_directory != 0 && message.to_directory != options_.directory) {
     return;
   }
@@ -199,12 +207,14 @@ void Core::TallyVotes() {
 
 void Core::BecomeLeader() {
   MS_CHECK(role_ == Role::kCandidate && vote_ == options_.id);
+  MS_CHECK(!recovering_);  // I3 in places.cc
   role_ = Role::kLeader;
   votes_.clear();
   SetLeader(options_.id);
   ResetTimers();
   MS_CHECK(progress_.empty());
   SetConfig(config_);
+  // No follower has responded to this leader yet, so none may pass the first quorum check for free.
   for (auto& [id, progress] : progress_) {
     progress.recent_active = false;
   }

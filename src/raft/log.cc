@@ -1,3 +1,4 @@
+// log.h explains the positions in the log, and lists their invariants.
 #include "raft/log.h"
 
 #include <algorithm>
@@ -35,7 +36,7 @@ Log::Log(const CoreOptions& options, InitialState* initial)
   }
   persisted_ = in_progress_ = last_;
   unpersisted_bytes_ = 0;
-  TrimTo(0, initial->unloaded_to);
+  TrimTo(0, initial->unloaded_to);  // These entries may lack their data, so they must be read back.
   Trim();
   CheckInvariants();
 }
@@ -265,8 +266,9 @@ std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
   // `apply_bytes_max_` bytes, so a read can fetch only the remainder, budget_left(). While entries
   // are being applied, wait until that remainder is at least a quarter of the limit.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
-  if (applying_.Next() >= memory_begin() || applying_ >= ApplyLimit() || budget_left() == 0 ||
-      !worth_it) {
+  const bool next_is_evicted = applying_.Next() < memory_begin();
+  const bool may_apply_more = applying_ < ApplyLimit() && budget_left() > 0;
+  if (!next_is_evicted || !may_apply_more || !worth_it) {
     return std::nullopt;
   }
   return LogRequest{.reader = self,

@@ -9,6 +9,7 @@
 namespace mainstay::raft {
 
 StatusOr<ConfState> Core::ApplyConfChange(Index index, const ConfChange& change) {
+  // A snapshot can have replaced the configuration while this entry waited for the applier.
   if (index > config_index_) {
     MS_ASSIGN_OR_RETURN(ConfState config, ChangeConfState(config_, change));
     config_index_ = index;
@@ -21,8 +22,9 @@ void Core::SetConfig(ConfState config) {
   const bool was_placed = OwnDirectory().standing == Standing::kPlaced;
   config_ = std::move(config);
   if (was_placed && OwnDirectory().standing == Standing::kRecovering) {
-    conflict_ =
-        Conflict::kLogIsOlder;  // Another directory has acknowledged entries for this member.
+    // The place has moved to another directory, which has acknowledged entries for this member. The
+    // member stops, and recovers under a new directory ID at its next start (see places.cc).
+    conflict_ = Conflict::kLogIsOlder;
   }
   if (role_ != Role::kLeader) {
     return;
@@ -39,11 +41,13 @@ void Core::SetConfig(ConfState config) {
   for (MemberId id : members) {
     const auto [at, is_new] = progress_.try_emplace(id, NewProgress());
     if (is_new && id == options_.id) {
+      // The leader sends nothing to itself, and counts for the entries that are in its WAL.
       at->second.BecomeReplicate();
       at->second.MaybeUpdate(log_.persisted());
       at->second.pending_send = PendingSend::kNone;
     }
   }
+  // A transfer blocks proposals, so end one that can no longer succeed.
   if (transferee_ != kNoMember && !IsVoter(transferee_)) {
     transferee_ = kNoMember;
   }

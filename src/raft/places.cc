@@ -1,22 +1,37 @@
-// Ties each member's place in the cluster to one data directory. Raft is safe only if a member never
-// forgets its votes or the entries that it has acknowledged. A directory that was emptied or damaged
-// has a new ID, so the other members can tell that it is not the one that made those promises.
+// Ties each member's place, its right to count toward a majority, to one data directory.
 //
-// The leader records the ID of each directory in the configuration. From then on, votes and
-// acknowledgments count only from that directory. Any other directory catches up without counting.
-// The leader then gives it the place with two configuration changes:
+// Raft is safe only if a member never forgets its votes or the entries that it has acknowledged.
+// Suppose that A and B commit a write while C is down. B loses its disk and starts empty, A goes
+// down, and C returns. In plain Raft, B now elects C, and the write is lost.
 //
-// 1. The first change reserves the place, so that the old directory stops counting.
-// 2. The second change assigns the place, so that the new directory begins to count.
+// Each data directory therefore has a random directory ID, which changes when it loses data. Below,
+// B' is such a new directory of member B. Messages carry the sender's directory ID and its
+// standing, which is what it knows about its own place (types.h). The leader records the ID of each
+// directory in the configuration. From then on, votes and acknowledgments count only from that
+// directory, the holder of the place. B' catches up without counting. The leader then moves the
+// place with two configuration changes:
 //
-// One change would not be enough. A member can be one configuration behind, so one majority could
-// include the old directory while another includes the new one. The size of a majority never
-// changes, and no step disturbs the leader.
+// 1. The first change reserves the place, so that B stops counting.
+// 2. The second change assigns the place, so that B' begins to count.
 //
-// Sources     Kafka's KIP-853. "Places" in docs/internals/raft.md. tests/model checks the rules.
+// One change would not be enough, because a member can be one configuration behind, and B may still
+// run on another host. A could then win a term with the vote of B, and C the same term with that
+// of B'. Both changes need a quorum without B', so a cluster of two that loses a directory has lost
+// its quorum. The size of a majority never changes, and no step disturbs the leader.
+//
+// Invariants  I1 Of a peer with a recorded place, only the recorded directory counts. A peer
+//                without a directory ID is exempt.
+//             I2 A peer's place moves to another directory only through a reservation.
+//             I3 A recovering directory, which knows that it has lost data or its place, neither
+//                campaigns nor leads.
+//             I4 A directory does not inherit the acknowledgments of another one.
+//             I5 A change of places is a configuration change, so only one is pending at a time.
+// Sources     Kafka's KIP-853. "Places" in docs/internals/raft.md. tests/model/places.pml checks
+//             the rules, and `tools/dev model` shows what goes wrong without each of them.
 #include <algorithm>
 #include <utility>
 
+#include "base/common/check.h"
 #include "base/common/fault_injection.h"
 #include "raft/codec.h"
 #include "raft/core.h"
@@ -36,8 +51,10 @@ std::optional<Place> Core::RecordedPlace(MemberId id) const {
 Directory Core::OwnDirectory() const {
   const std::optional<Place> place = RecordedPlace(options_.id);
   const bool holds = place == Place{options_.directory};
-  // The only voter has nobody to catch up with, so its directory is the right one.
-  if (recovering_ || (place && !holds && !IsOnlyVoter())) {
+  // The only voter has nobody to catch up with, so its directory is the right one. If it counted as
+  // recovering, no leader could ever give it the place.
+  const bool is_displaced = place && !holds && !IsOnlyVoter();
+  if (recovering_ || is_displaced) {
     return {options_.directory, Standing::kRecovering};
   }
   return holds ? Directory{options_.directory, Standing::kPlaced, config_index_}
@@ -49,12 +66,18 @@ bool Core::HoldsPlace(MemberId id, const Directory& directory) const {
   if (directory.id == 0) {
     return true;
   }
+  // Before the first record, a directory must count, or a new cluster could not elect the leader
+  // that records it. Only the directory itself can then say that it has lost data.
   const std::optional<Place> place = RecordedPlace(id);
   if (!place) {
     return directory.standing != Standing::kRecovering;
   }
-  // The sender may know before this member that the second change is committed.
-  return place->directory == directory.id && (!place->reserved || directory.as_of > config_index_);
+  // A reserved place counts if its directory has applied the assignment already. Suppose that
+  // leader A commits the assignment to B' and dies before C learns of that. Unless C counts B', the
+  // two cannot elect a leader. The directory's configuration must be newer than this member's,
+  // because a former holder may still report kPlaced from before it lost the place.
+  const bool knows_of_assignment = directory.as_of > config_index_;
+  return place->directory == directory.id && (!place->reserved || knows_of_assignment);
 }
 
 Voters Core::VotersAfter(const Entry& change) const {
@@ -62,11 +85,16 @@ Voters Core::VotersAfter(const Entry& change) const {
   return ChangeConfState(config_, decoded).value_or(config_).voters;
 }
 
+// Only a majority of holders can give another voter its place. Suppose that A, B' and C are the
+// voters, and that C is removed before B' has its place. A alone is no majority of A and B', so the
+// cluster would stop for good. Adding D has the same effect if D never starts, so a member that
+// the leader does not know yet is no holder. If no voter is displaced, any change is allowed, as
+// in etcd.
 bool Core::MayChangeVotersTo(const Voters& voters) const {
+  MS_CHECK(role_ == Role::kLeader);
   const auto is_displaced = [this](MemberId id) {
     return progress_.contains(id) && !HoldsPlace(id, progress_.at(id).directory);
   };
-  // Only a majority of holders can give the other voters their places. A new voter may never start.
   const auto holds = [&](MemberId id) { return progress_.contains(id) && !is_displaced(id); };
   return std::ranges::none_of(voters, is_displaced) ||
          2 * std::ranges::count_if(voters, holds) > std::ssize(voters);
@@ -77,6 +105,8 @@ bool Core::Counts(MemberId id, const Directory& directory) const {
   return HoldsPlace(id, directory);
 }
 
+// A directory without its place cannot win an election. A handover to it would only interrupt
+// writes.
 bool Core::MaySucceed(MemberId id) const {
   const auto at = progress_.find(id);
   return at != progress_.end() && IsVoter(id) && HoldsPlace(id, at->second.directory);
@@ -84,6 +114,10 @@ bool Core::MaySucceed(MemberId id) const {
 
 // ---- Follower
 
+// A leader without a directory ID knows no places, and would count the acknowledgments of B' at
+// once. But B may have voted in a later term, which B' has forgotten. B' would then help a deposed
+// leader to commit. A recovering member therefore follows only a leader that has sent a directory
+// ID.
 bool Core::MayFollow(const Message& message) {
   if (message.directory.id != 0) {
     term_with_places_ = message.term;
@@ -91,34 +125,52 @@ bool Core::MayFollow(const Message& message) {
   if (!recovering_ || term_with_places_ == message.term) {
     return true;
   }
-  // A leader without a directory ID would count this member's acknowledgments at once. Only a
-  // heartbeat shows that, because other messages can lose the ID on their way.
+  // Only a heartbeat proves that the leader has no directory ID, because an append message can lose
+  // the ID on its way (see Message::directory).
   if (message.type == MessageType::kHeartbeat) {
     conflict_ = Conflict::kLeaderLacksPlaces;
   }
   return false;
 }
 
+// Suppose that B's place has moved to B', and that B's old volume is then mounted again. Without a
+// leader, B never receives the entries that displace it, and the candidates ignore its
+// votes. A vote request names the holder, so that B can stop and tell the operator.
 bool Core::ShowsLostPlace(const Message& request) const {
+  // A recovering member knows of its loss already. With an unapplied configuration change, the
+  // member's own record may be outdated: B' may be about to apply the entries that give it the
+  // place.
   const std::optional<Place> place = RecordedPlace(options_.id);
-  if (recovering_ || !place || !log_.conf_changes().empty() || request.to_directory == 0 ||
-      request.to_directory == options_.directory) {
+  const bool knows_its_place = !recovering_ && place && log_.conf_changes().empty();
+  const bool names_another_directory =
+      request.to_directory != 0 && request.to_directory != options_.directory;
+  if (!knows_its_place || !names_another_directory) {
     return false;
   }
-  return place->directory != options_.directory || request.directory.as_of > config_index_;
+  // If the two records differ, the newer configuration is right. Otherwise a candidate that has
+  // missed the move to B' would stop B', the true holder.
+  const bool own_record_agrees = place->directory != options_.directory;
+  const bool candidate_knows_more = request.directory.as_of > config_index_;
+  return own_record_agrees || candidate_knows_more;
 }
 
 bool Core::MayVoteFor(const Message& request) const {
-  // A candidate without a directory ID would count the vote of a recovering member.
+  // A candidate without a directory ID would count the vote of a recovering member, which may have
+  // voted in this term before, or have acknowledged entries that the candidate lacks.
   if (request.directory.id == 0) {
     return !recovering_;
   }
   MS_PLANT(kCountAnyDirectory, return true);
-  // An emptied candidate may not know of its loss. A placed one may know a newer configuration.
+  // A candidate always counts its own vote, so the voters must refuse one that lacks its place.
+  // Suppose that B has elected A, and that B' does not know of its loss yet. With the vote of C, B'
+  // would win the same term. A candidate that says kPlaced has applied the entry that gives it the
+  // place, which this member may have missed.
   return HoldsPlace(request.from, request.directory) ||
          request.directory.standing == Standing::kPlaced;
 }
 
+// The configuration changes before the store has applied the entry or installed the snapshot that
+// carries it. The recovery lasts until then, because its end removes the marker from the disk.
 void Core::MaybeFinishRecovery() {
   if (RecordedPlace(options_.id) == Place{options_.directory} && log_.applied() >= config_index_) {
     recovering_ = false;
@@ -128,17 +180,22 @@ void Core::MaybeFinishRecovery() {
 // ---- Leader
 
 Progress* Core::AcceptResponse(const Message& response) {
+  MS_CHECK(role_ == Role::kLeader);
   Progress* const progress = FindProgress(response.from);
   if (progress == nullptr) {
     return nullptr;
   }
-  if (progress->catch_up_to && progress->directory.id != response.directory.id) {
-    // Two hosts can use one member ID. The second must not interrupt one that holds the place.
-    if ((progress->recent_active || progress->was_active) &&
-        HoldsPlace(response.from, progress->directory) &&
-        !HoldsPlace(response.from, response.directory)) {
+  const bool has_responded = progress->catch_up_to.has_value();
+  if (has_responded && progress->directory.id != response.directory.id) {
+    // B and B' can run at once on two hosts. If each response of B' reset the Progress, the
+    // acknowledgments of B would keep getting lost, and B' would take the place of a healthy
+    // member.
+    const bool holder_is_active = (progress->recent_active || progress->was_active) &&
+                                  HoldsPlace(response.from, progress->directory);
+    if (holder_is_active && !HoldsPlace(response.from, response.directory)) {
       return nullptr;
     }
+    // I4: With the match index of B, B' would count for entries that it does not have.
     *progress = NewProgress();
   }
   progress->catch_up_to = progress->catch_up_to.value_or(log_.committed());
@@ -152,11 +209,12 @@ Progress* Core::AcceptResponse(const Message& response) {
 
 // A failed first join must not cost the quorum. Suppose that A is alone, and that B is added as a
 // voter. B responds, and A records B's directory. B then fails before it has served, and its
-// installer wipes the directory and tries again. The new directory would not count, and A could not
-// commit the entries that move the place without it. So the leader waits until B has served.
+// installer wipes the directory and tries again. B' would not count, and A could not commit the
+// entries that move the place without it. So the leader waits until B has served.
 //
-// A takes part in every majority of these two voters, so nothing that B forgets meanwhile is lost. With
-// more voters there is no such member, and the others can move the place, so the leader does not wait.
+// A takes part in every majority of these two voters, so nothing that B forgets meanwhile is lost.
+// With more voters there is no such member, and the others can move the place, so the leader does
+// not wait.
 bool Core::MayRecordFirstDirectory(MemberId id) const {
   const bool is_in_every_majority = IsVoter(id) && config_.voters.size() == 2;
   return !is_in_every_majority || options_.has_served(id);
@@ -166,45 +224,61 @@ std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) cons
   const std::optional<Place> place = RecordedPlace(id);
   const Directory& directory = progress.directory;
   if (id == options_.id) {
-    // The record is of use only to a peer that knows directory IDs.
+    // The record is of use only to a peer that knows directory IDs. A leader that is alone, or
+    // among etcd members, therefore appends no entry for it.
     const bool needed = place || std::ranges::any_of(progress_, [](const auto& peer) {
                           return peer.second.directory.id != 0;
                         });
     return needed ? std::optional(Place{options_.directory}) : std::nullopt;
   }
+  // The leader knows nothing new about a member that has not responded in this term.
   if (!progress.catch_up_to) {
     return place;
   }
+  // The member runs etcd now, and counts with any directory. A record could only become outdated.
   if (directory.id == 0) {
     return std::nullopt;
   }
+  // The first directory counts already, so recording it needs no reservation.
   if (!place && HoldsPlace(id, directory)) {
     return MayRecordFirstDirectory(id) ? std::optional(Place{directory.id}) : std::nullopt;
   }
+  // The holder keeps its place, and a directory with a reservation is assigned the place.
   if (place && place->directory == directory.id) {
     return Place{directory.id};
   }
+  // Any other directory must catch up first, so that its log has the earlier changes of places.
+  // Otherwise the place could move from B to B' and back while B still acts on the configuration
+  // from before both moves, and a term could have two leaders.
+  const bool has_caught_up = progress.match() >= *progress.catch_up_to;
   // A former holder is about to learn of its loss. It then stops, and returns with a new ID.
-  const bool ready =
-      progress.match() >= *progress.catch_up_to && directory.standing != Standing::kPlaced;
-  return ready ? Place{directory.id, true} : place;
+  const bool is_former_holder = directory.standing == Standing::kPlaced;
+  return has_caught_up && !is_former_holder ? Place{directory.id, /*reserved=*/true} : place;
 }
 
 void Core::MaybeChangePlaces() {
+  const bool records_places = role_ == Role::kLeader && options_.directory != 0;
+  const bool change_is_pending = pending_conf_index_ > log_.applied();  // I5
+  if (!records_places || change_is_pending) {
+    return;
+  }
   const auto is_current = [this](const auto& peer) {
     return NextPlace(peer.first, peer.second) == RecordedPlace(peer.first);
   };
-  if (role_ != Role::kLeader || options_.directory == 0 || pending_conf_index_ > log_.applied()) {
-    return;
-  }
+  // Until the leader has committed an entry of its own term, an earlier leader's uncommitted change
+  // may still win. The two changes could have majorities that do not overlap.
   if (std::ranges::all_of(progress_, is_current) || !CommittedInOwnTerm()) {
     return;
   }
-  Places places;
+  MS_CHECK(OwnDirectory().standing != Standing::kRecovering);  // I3
   // The entry has all places, because a member that ran etcd has missed the earlier entries.
+  Places places;
   for (const auto& [id, progress] : progress_) {
-    if (const std::optional<Place> place = NextPlace(id, progress)) {
-      places.members[id] = *place;
+    if (const std::optional<Place> next = NextPlace(id, progress)) {
+      const std::optional<Place> recorded = RecordedPlace(id);
+      const bool moves = recorded && recorded->directory != next->directory;
+      MS_CHECK(!moves || next->reserved || id == options_.id);  // I2
+      places.members[id] = *next;
     }
   }
   AppendProposals({{EntryType::kConfChange, EncodeConfChange(ChangeOfPlaces(places))}});

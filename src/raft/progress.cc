@@ -1,3 +1,4 @@
+// progress.h explains the three states of a follower, and lists the invariants.
 #include "raft/progress.h"
 
 #include <algorithm>

@@ -1,3 +1,4 @@
+// reads.h explains the rounds, and why a response counts for all earlier ones.
 #include "raft/reads.h"
 
 #include <utility>

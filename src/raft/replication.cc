@@ -120,6 +120,7 @@ ProposeResult Core::Propose(std::vector<Proposal> proposals) {
 }
 
 ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
+  // New entries could keep the successor from ever catching up (Raft thesis 3.10).
   if (transferee_ != kNoMember) {
     return {.outcome = ProposeOutcome::kTransferring};
   }
@@ -141,8 +142,11 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
       continue;
     }
     const Index checked_at = proposals[i].checked_at;
-    if (ConfChangeFits(entries[i]) &&
-        (checked_at == Index(0) || checked_at >= pending_conf_index_)) {
+    // Two removals can each keep the quorum alone and lose it together. So a change is refused if
+    // its proposer has checked it before the previous change. As in etcd, it becomes an empty
+    // entry.
+    const bool check_is_current = checked_at == Index(0) || checked_at >= pending_conf_index_;
+    if (ConfChangeFits(entries[i]) && check_is_current) {
       pending_conf_index_ = first + i;
     } else {
       entries[i] = Entry{};
@@ -247,6 +251,7 @@ void Core::SendEntries(MemberId id, Progress* progress, std::vector<Entry>&& ent
 }
 
 void Core::RequestLogRead(MemberId id, Progress* progress) {
+  // One read fetches up to four messages. More would save trips to the WAL, but hold more memory.
   progress->log_requested = true;
   log_requests_.push_back(
       {.reader = id,
@@ -271,10 +276,11 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
     return;
   }
   Raise(&progress->pending_send, PendingSend::kIfNews);
-  const bool wanted = progress->state() == ProgressState::kReplicate &&
-                      progress->next() == request.first && !progress->paused() &&
-                      !progress->window().full();
-  if (!wanted) {
+  // The follower's state may have changed during the read. SendAppend() then asks again if needed.
+  const bool still_next =
+      progress->state() == ProgressState::kReplicate && progress->next() == request.first;
+  const bool may_send = !progress->paused() && !progress->window().full();
+  if (!still_next || !may_send) {
     return;
   }
   // A compaction during the read may have removed the entry that an append message must name.
@@ -332,6 +338,7 @@ void Core::HandleAppendResponse(const Message& message) {
   const bool probe_acknowledged = progress->state() == ProgressState::kProbe &&
                                   progress->match() == message.index &&
                                   progress->next() == message.index.Next();
+  // An index beyond the end of the log was never sent, and must not become a match index.
   if (message.index > log_.last_index() ||
       (!progress->MaybeUpdate(message.index) && !probe_acknowledged)) {
     return;
@@ -518,8 +525,8 @@ bool Core::ContradictsCommitted(const Message& append) const {
   // higher term from the leader then proves a conflict. A term of 0 means "unknown" and proves
   // nothing.
   const Term bound = ours.value_or(log_.compacted().term);
-  return bound != Term(0) && theirs.term != Term(0) &&
-         (ours ? theirs.term != bound : theirs.term > bound);
+  const bool terms_are_known = bound != Term(0) && theirs.term != Term(0);
+  return terms_are_known && (ours ? theirs.term != bound : theirs.term > bound);
 }
 
 void Core::HandleAppend(Message&& message) {
@@ -549,8 +556,9 @@ void Core::HandleAppend(Message&& message) {
     // repeat the previous one. A leader's probe looks the same, but must get a response. Probes
     // follow a heartbeat or a broken connection, so both of those clear `acknowledged_`.
     const EntryId acknowledged{term_, last_new};
-    if (std::exchange(acknowledged_, acknowledged) != acknowledged ||
-        log_.committed() == committed_before || last_new != message.index) {
+    const bool repeats_response = std::exchange(acknowledged_, acknowledged) == acknowledged;
+    const bool only_commits = log_.committed() != committed_before && last_new == message.index;
+    if (!repeats_response || !only_commits) {
       response.index = last_new;
       SendAfterPersist(std::move(response));
     }
@@ -566,7 +574,9 @@ void Core::HandleAppend(Message&& message) {
 
 void Core::HandleHeartbeat(const Message& message) {
   acknowledged_ = {};
-  // A commit index that was meant for another directory says nothing about this log.
+  // A commit index that was meant for another directory of this member says nothing about this log.
+  // Up to that index, this log may hold other entries, which would be applied without being
+  // committed.
   const bool is_for_other = message.directory.id != 0 && options_.directory != 0 &&
                             message.to_directory != options_.directory;
   const Index commit = is_for_other ? Index(0) : message.commit;
@@ -595,9 +605,11 @@ void Core::HandleSnapshot(Message&& message) {
 
 bool Core::Restore(Snapshot&& snapshot) {
   const SnapshotMeta& meta = snapshot.meta;
+  // An outdated snapshot would take back committed entries.
   if (meta.index <= log_.committed()) {
     return false;
   }
+  // As in etcd, refuse a snapshot that lacks this member, such as one from before it was added.
   StatusOr<ConfState> config = CheckedConfState(meta.conf_state);
   if (!config.ok() || !IsMember(*config, options_.id)) {
     return false;

@@ -61,8 +61,8 @@ struct HardState {
 // The random ID of a data directory. It is 0 for a member that runs etcd.
 using DirectoryId = uint64_t;
 
-// A member's place is its right to count toward a majority. Place records which data directory holds
-// that right. places.cc explains the protocol.
+// A member's place is its right to count toward a majority. Place records which data directory
+// holds that right. places.cc explains the protocol.
 struct Place {
   DirectoryId directory = 0;
   // True between the two entries that move the place to `directory`. The former directory no longer
@@ -77,7 +77,8 @@ struct Places {
   friend bool operator==(const Places&, const Places&) = default;
 };
 
-// A data directory's standing is what it knows about its own place. It reports that in its messages.
+// A data directory's standing is what it knows about its own place. It reports that in its
+// messages.
 enum class Standing : uint8_t {
   kUnrecorded = 0,  // It knows neither that it holds the place, nor that it has lost data.
   kRecovering = 1,  // It has lost data or its place.

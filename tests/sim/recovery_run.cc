@@ -285,8 +285,8 @@ class RecoveryRun {
     }
   }
 
-  // Recovers a cluster of two voters in which one has lost its directory, unless an earlier recovery
-  // serves already.
+  // Recovers a cluster of two voters in which one has lost its directory, unless an earlier
+  // recovery serves already.
   void RecoverQuorumOfTwo() {
     if (options_.members != 2 || std::ranges::any_of(hosts_, [](const Host& host) {
           return (host.state == kSound || host.state == kRecovered) && Serves(host);
@@ -381,8 +381,8 @@ class RecoveryRun {
 
   // ---- The operator's actions. Each does nothing if it does not apply to the host.
 
-  // Returns true if the loss of this directory must not lose a write. That holds while a majority of
-  // the voters is sound. It also holds for one of two, after RecoverQuorumOfTwo(). A recovered
+  // Returns true if the loss of this directory must not lose a write. That holds while a majority
+  // of the voters is sound. It also holds for one of two, after RecoverQuorumOfTwo(). A recovered
   // directory may be the only one of its lineage.
   bool MayLose(const Host& host) {
     const auto is_lost = [&](const Host& one) {
