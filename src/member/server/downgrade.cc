@@ -13,7 +13,8 @@ namespace {
 
 // Returns kOk if `target` is exactly one minor version below the cluster version and no downgrade
 // is in progress. These are etcd's rules, because etcd can run only one minor version apart from
-// its cluster.
+// its cluster. A second downgrade could take the cluster two versions below the members that have
+// not been replaced yet.
 Error CheckDowngrade(const membership::View& cluster, const Version& target) {
   const std::optional<Version> current = ParseServerVersion(cluster.cluster_version);
   if (!current) {
@@ -48,10 +49,12 @@ Sequence RunDowngrade(const membership::Cluster& cluster,
     request.set_enabled(true);
     request.set_ver(target->Full());
   }
-  // As in etcd, canceling without a downgrade is logged, but succeeds.
+  // As in etcd, canceling without a downgrade is logged, but succeeds. Unlike in etcd, no read
+  // barrier precedes this test, so a lagging member can miss a downgrade that has just begun.
   if (action == kCancel && !cluster.view()->downgrade.enabled) {
     MS_LOG(kWarn, "failed to cancel downgrade").Error(ErrorText(Error::kNoInflightDowngrade));
   } else if (action != kValidate && error == Error::kOk) {
+    // Term(0) ties the proposal to no leader's term, so a follower may forward it.
     consensus.ProposeOwn(RequestKind::kDowngradeInfoSet, wire::Serialize(request), Term(0),
                          step.responder());
     error = (co_await step).error;

@@ -36,6 +36,7 @@ EmergencyCompactor::EmergencyCompactor(const Context& context,
 void EmergencyCompactor::Tick(MonoTime now) {
   if (!c_.shared.repair.store_ok()) {
     samples_.clear();  // The revisions of a diverged store mean nothing to the other members.
+    // The default policy lets no write wait for a compaction, because this member will plan none.
     return space_.SetCompactionPolicy({});
   }
   const CompactionPolicy policy = DecideCompactionPolicy(samples_, Read(now));
@@ -44,7 +45,8 @@ void EmergencyCompactor::Tick(MonoTime now) {
     return;  // I2
   }
   // A demand that cannot be served now is dropped, so that it causes no compaction after its writes
-  // have gone. Writes that still need space record it again.
+  // have gone. Writes that still need space record it again. An objection is a reason why this
+  // member must not compact, such as another member's --emergency-compaction=false.
   if (const SpaceDemand demand = space_.TakeDemand();
       demand != SpaceDemand() && policy.objection.empty() && now >= next_compaction_) {
     round_ = Run(demand);
@@ -58,6 +60,7 @@ CompactionReadings EmergencyCompactor::Read(MonoTime now) const {
                          .quorum_disk_limit = c_.shared.disk.verdict.Get().quorum_disk_limit,
                          .fill = space_.fill(),
                          .revision = c_.shared.revision.load()};
+  // The transport has only the peers' reports, but this member's own flags count too.
   const LatestReport own{.report = Report{.space = OwnSpaceLimits(c_.options, c_.shared.disk)}};
   const std::shared_ptr<const membership::View> cluster = c_.cluster.view();
   for (const auto& [id, member] : cluster->members) {
@@ -95,6 +98,7 @@ Round EmergencyCompactor::Run(SpaceDemand demand) {
   etcdserverpb::CompactionRequest request;
   request.set_revision(*revision);
   Pending<Reply> proposed(c_.mailbox);
+  // Term(0) ties the proposal to no leader's term, so a follower may forward it.
   consensus_.ProposeOwn(RequestKind::kCompaction, wire::Serialize(request), Term(0),
                         Responder::Calling(proposed.callback()));
   const Reply reply = co_await proposed;
@@ -113,6 +117,8 @@ StatusOr<int64_t> EmergencyCompactor::Plan(const SpaceDemand& demand) const {
     return 0;
   }
   const auto find = [&](int64_t bytes, int64_t revision_max) -> StatusOr<Compaction> {
+    // The leftover does not count against the quota, but it does take disk space and memory. The
+    // search must count it as the limit does, or it would misjudge what a compaction frees.
     MS_ASSIGN_OR_RETURN(const mvcc::ReadView::Freed freed,
                         view.PlanCompaction(bytes, revision_max, input.fill.counts_leftover()));
     return Compaction{freed.revision, freed.bytes};

@@ -43,6 +43,8 @@ class EmergencyCompactor {
   Consensus& consensus_;
   Counter& compactions_;
 
+  // The store's revision at recent times. The store does not record when a revision was written, so
+  // these samples tell which history is older than Options::emergency_retention.
   std::deque<RevisionSample> samples_;
   MonoTime next_compaction_{0};  // No search for a compaction begins before this time.
   Round round_;                  // The latest call of Run().

@@ -16,10 +16,12 @@ namespace {
 constexpr uint64_t kUnflushedBytesMax = 64 << 20;
 constexpr std::chrono::nanoseconds kUnflushedTimeMax = std::chrono::seconds(60);
 // If startup replays more than this many entries, the store is flushed right after the replay.
-// Otherwise a member in a crash loop would replay a longer WAL at every start.
+// Otherwise a member in a crash loop would replay a longer WAL at every start. A shorter replay is
+// too quick to be worth an extra table file.
 constexpr uint64_t kReplayedUnflushedMax = 1000;
 // A large store keeps this fraction of its size in the WAL, whatever --max-wals says. Its restarts
-// and snapshot transfers are slow, so a follower can fall far behind.
+// and snapshot transfers are slow, so a follower can fall far behind. Both numbers are round
+// choices that trade disk space against snapshots.
 constexpr int64_t kLargeStoreBytesMin = int64_t{1} << 30;
 constexpr uint64_t kLogPartOfStore = 16;
 // A limit in bytes is only as exact as the samples are dense. In a shortage, the WAL's segments are
@@ -44,12 +46,14 @@ FlushScheduler::FlushScheduler(const Context& context,
     : c_(context),
       host_(host),
       stores_(stores),
+      // Index 0 makes a release look overdue, so it does not wait for new writes.
       snapshot_record_index_(release_at_start ? Index(0) : log.compacted.index),
       released_(snapshot_record_index_),
       flush_requested_(log.applied),
       flush_at_(c_.clock.Now()),
       samples_{{log.compacted.index, 0}} {
-  // Startup leaves the contents of some entries on disk only if there is a lot to replay.
+  // Startup leaves the contents of the entries up to `unloaded_to` on disk, but only if there is a
+  // lot to replay.
   const uint64_t unloaded = std::max(log.unloaded_to, log.applied) - log.applied;
   if (!log.entries.empty() &&
       (unloaded > 0 || log.entries.back().index > log.applied + kReplayedUnflushedMax)) {
@@ -100,8 +104,9 @@ Index FlushScheduler::IndexBefore(uint64_t bytes) const {
 }
 
 // Returns the minimum number of WAL bytes to retain for slow followers, as far as CatchUpBytesMax()
-// allows. Entries are the cheaper way to catch up until they are as large as the store. A lowered
-// --snapshot-catchup-entries asks for earlier snapshots.
+// allows. Entries are the cheaper way to catch up until they are as large as the store. Someone who
+// lowers --snapshot-catchup-entries wants followers to get snapshots earlier, and this minimum
+// would defeat the flag. Only the share of a large store then remains.
 uint64_t FlushScheduler::CatchUpBytesMin() const {
   const int64_t store_bytes = c_.shared.store_used_bytes.load();
   return c_.options.snapshot_catchup_entries < kDefaultCatchUpEntries
@@ -121,6 +126,8 @@ uint64_t FlushScheduler::CatchUpBytesMax() const {
 
 // Returns the maximum number of WAL bytes to retain for an absent follower, whatever --max-wals
 // says. A lowered --snapshot-catchup-entries asks for earlier snapshots, so the result is then 0.
+// An absent ("awaited") follower is one that may still return from a reboot, and should not need a
+// snapshot then.
 uint64_t FlushScheduler::AwaitedBytesMax() const {
   return c_.options.snapshot_catchup_entries < kDefaultCatchUpEntries
              ? 0
@@ -141,7 +148,7 @@ void FlushScheduler::MaybeFlush(MonoTime now, bool forced) {
   }
   // Each flush adds a table file, which RocksDB may have no space to merge. So a shortage forces a
   // flush only if an old WAL segment waits for nothing else, or if enough is unflushed to matter
-  // for the disk plan's budgets.
+  // for the disk plan's budgets. A quarter of a disk unit is a round choice for that.
   const bool holds_old_wal = c_.shared.disk.plan.Get().has_old_wal && released_ >= flushed;
   const bool frees_space =
       holds_old_wal || std::cmp_greater(backend->unflushed_bytes(), c_.options.disk_unit() / 4);
@@ -169,8 +176,10 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
   const Index flushed = stores_.backend()->flushed_applied_index();
   // Keep the entries whose effects the store has not flushed to disk, because a restart must replay
   // them. If a follower is installing a snapshot, also keep the entries after that snapshot,
-  // because the follower will need them next. Also keep what an absent or slow follower needs (see
-  // DiskVerdict). On a critically full disk, this member's own survival comes before all followers.
+  // because the follower will need them next. Also keep what an absent follower needs (`awaited`),
+  // but at most `awaited_bytes`, because it may never return. In a shortage, `followers_index`
+  // keeps what the slowest active follower needs, because it may have no space for a snapshot. On a
+  // critically full disk, this member's own survival comes before all followers.
   const DiskState& disk = c_.shared.disk;
   const uint64_t awaited_bytes = AwaitedBytesMax();
   const Index awaited =
@@ -183,7 +192,9 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
   // The entries below `by_bytes` exceed the limit in bytes, and must go now.
   const Index by_bytes =
       CatchUpBytesMax() == 0 ? releasable : std::min(releasable, IndexBefore(CatchUpBytesMax()));
-  // A release can cost a sync of the WAL, so it waits until there is something to gain.
+  // A release can cost a sync of the WAL, so it waits until there is something to gain. Entries can
+  // be large, so the count alone could let the WAL grow by many segments. Only whole segments are
+  // deleted, so one release per half segment keeps up with the writes.
   const bool many_entries = flushed >= snapshot_record_index_ + options.snapshot_count;
   const bool many_bytes =
       by_bytes > released_ || bytes_ - bytes_at_release_ >= options.wal_segment_bytes / 2;
@@ -198,6 +209,7 @@ void FlushScheduler::MaybeReleaseLog(bool forced) {
       // `flushed` is out of date.
       return;
     }
+    // If a crash lost the record but kept the deletion, the WAL would lack its starting point.
     item.must_sync = true;
   }
   // As in etcd, the last --snapshot-catchup-entries stay, unless they exceed the limit in bytes.

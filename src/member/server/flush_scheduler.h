@@ -38,7 +38,9 @@ class FlushScheduler {
     // Tells the Raft core that the WAL entries up to `index` are no longer available.
     virtual void CompactLog(Index index) = 0;
   };
-  // `log` is the Raft log that startup recovered. See BootResult for `release_at_start`.
+  // `log` is the Raft log that startup recovered. `release_at_start` asks for a release without
+  // waiting for new writes, because the disk is nearly full or the WAL exceeds --max-wals. A member
+  // that restarts often might otherwise never delete a segment.
   FlushScheduler(const Context& context,
                  Host& host,
                  StoreRegistry& stores,

@@ -6,7 +6,7 @@
 namespace mainstay::member {
 namespace {
 
-// These names are in the order of kStages.
+// These names are in the order of kStages. Stage::kWatches covers reads and watches.
 constexpr const char* kStageNames[] = {"wal", "replication", "applier", "reads"};
 
 }  // namespace
@@ -61,6 +61,7 @@ void HealthMonitor::Publish(const HealthVerdict& verdict) {
     return;
   }
   next_serving_check_ = now + c_.options.election_timeout;
+  // Clients are sent away only when serving ends, and not again at every check while that lasts.
   if (std::exchange(was_serving_, serving()) && !was_serving_) {
     MS_LOG(kWarn, "this member cannot serve requests; directing its clients to other members")
         .Bool("has-leader", c_.shared.leadership.has_leader())
@@ -76,7 +77,9 @@ void HealthMonitor::Publish(const HealthVerdict& verdict) {
 bool HealthMonitor::serving() const {
   const bool can_apply = !c_.shared.fatal.raised() && !c_.shared.disk.verdict.Get().full &&
                          c_.shared.repair.store_ok();
-  // A suspect member still serves. Otherwise one short stall could make all members unready.
+  // A member is suspect when a stall has just begun or keeps returning, and degraded once a stall
+  // has lasted for Options::lasting_stall(). A suspect member still serves. Otherwise one short
+  // stall could make all members unready.
   return can_apply && c_.shared.health.condition() < Condition::kDegraded;
 }
 

@@ -18,8 +18,10 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 // The most leases in one Raft entry. Checkpoints and hints both record the remaining TTLs for the
-// next leader (docs/internals/leases.md). The limit for checkpoints is etcd's. All hints are due
-// together, so they go out in small entries that do not hold up the applier.
+// next leader, which would otherwise restart them (docs/internals/leases.md). Checkpoints are
+// etcd's, are stored, and need the feature gate LeaseCheckpoint. Hints are the default, and stay in
+// memory. The limit for checkpoints is etcd's. All hints are due together, so they go out in small
+// entries that do not hold up the applier.
 constexpr size_t kCheckpointsMax = 1000, kHintsMax = 50;
 // The pause between two such entries, which limits the hints to 1,000 a second.
 constexpr std::chrono::nanoseconds kCheckpointPause = milliseconds(50);
@@ -73,12 +75,14 @@ Housekeeper::Housekeeper(const Context& context,
 void Housekeeper::OnProposalDone(PeriodicTask task, int64_t revision, Error error) {
   const MonoTime now = c_.clock.Now();
   const auto slot = static_cast<size_t>(task);
+  // A leader has no repetition scheduled (see Publish()), and would otherwise never become ready.
   if (task == PeriodicTask::kPublish && error != Error::kOk) {
     publish_.repeat_at = std::min(publish_.repeat_at, now + kRetry);
   }
   outstanding_[slot] = false;
   retry_at_[slot] = error == Error::kOk ? MonoTime{0} : now + kRetry;
   if (task == PeriodicTask::kCompact) {
+    // kCompacted means that somebody else has compacted as far, so a retry could only fail again.
     compactor_.Done(revision, error == Error::kOk || error == Error::kCompacted, now);
     MS_LOG(kInfo, "completed auto compaction")
         .Num("revision", revision)
@@ -123,6 +127,7 @@ bool Housekeeper::ProposeForTask(PeriodicTask task,
                                  MonoTime now,
                                  Term only_term) {
   const auto slot = static_cast<size_t>(task);
+  // Publish() has its own schedule. Waiting for a lost proposal to time out would delay startup.
   if (task != PeriodicTask::kPublish) {
     if (outstanding_[slot] || now < retry_at_[slot]) {
       return false;
@@ -175,6 +180,7 @@ bool Housekeeper::RunOnce() {
   any = leader_calls_.Run(now) || any;
   lineage_.Tick(now, ready());
   Publish(now);
+  // Followers take part too, because VersionMonitor::Observe() must see a running downgrade.
   if (c_.shared.leadership.has_leader()) {
     DecideVersion(now);
   }
@@ -190,6 +196,8 @@ bool Housekeeper::RunOnce() {
   }
   if (now >= next_checkpoint_) {
     CheckpointLeases(now);
+    // More may be due after a proposal, so look again soon. Otherwise an idle member saves a
+    // wakeup.
     next_checkpoint_ =
         Outstanding(PeriodicTask::kCheckpoint) ? now + kCheckpointPause : next_lease_round_;
     any = true;
@@ -246,6 +254,8 @@ void Housekeeper::Publish(MonoTime now) {
   MS_FAILPOINT(beforePublishing);
   ProposeForTask(PeriodicTask::kPublish, RequestKind::kClusterMemberAttrSet,
                  AttributesRequest(c_.self, c_.options), 0, now, Term(0));
+  // The pause starts at a heartbeat, so that one lost message barely delays startup. It grows, so
+  // that a slow cluster is not flooded with repetitions.
   publish_.pause =
       std::min<std::chrono::nanoseconds>(2 * publish_.pause, c_.options.election_timeout);
   publish_.repeat_at = c_.shared.leadership.leads() ? kNever : now + publish_.pause;
@@ -271,6 +281,7 @@ void Housekeeper::DecideVersion(MonoTime now) {
   }
   membershippb::ClusterVersionSetRequest request;
   request.set_ver(*next);
+  // The proposal is valid only in this term, because a later leader may have changed the version.
   if (ProposeForTask(PeriodicTask::kVersion, RequestKind::kClusterVersionSet,
                      wire::Serialize(request), 0, now, c_.shared.leadership.term())) {
     MS_LOG(kInfo, cluster->cluster_version.empty()
@@ -283,6 +294,8 @@ void Housekeeper::DecideVersion(MonoTime now) {
 
 void Housekeeper::RevokeExpiredLeases(MonoTime now) {
   const std::optional<Term> term = lessor_.primary_term();
+  // Only one batch is in flight, and its keys are limited. A client's write thus waits behind one
+  // small batch at most, even if a million leases expire together.
   if (!term || !revocations_.Begin(now)) {
     return;
   }
@@ -335,8 +348,12 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     to->set_id(checkpoint.id.value());
     to->set_remaining_ttl(checkpoint.remaining_ttl_seconds);
   }
+  // The proposal is valid only in this term. A later leader may have renewed these leases, and the
+  // old TTLs would then end them early.
   ProposeForTask(PeriodicTask::kCheckpoint, RequestKind::kLeaseCheckpoint, wire::Serialize(request),
                  0, now, *term);
+  // A renewal clears a checkpoint with an entry of its own, which must follow the checkpoint in the
+  // log. This call tells the lessor that such an entry can no longer overtake these checkpoints.
   lessor_.OnCheckpointsProposed();
 }
 
@@ -351,6 +368,7 @@ void Housekeeper::Compact(MonoTime now) {
   request.set_revision(*target);
   if (!ProposeForTask(PeriodicTask::kCompact, RequestKind::kCompaction, wire::Serialize(request),
                       *target, now, Term(0))) {
+    // No result will arrive for this target, so report the failure here.
     compactor_.Done(*target, false, now);
   }
 }

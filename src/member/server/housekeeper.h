@@ -87,7 +87,8 @@ class Housekeeper : public Task {
   void Compact(MonoTime now);
   // Proposes `request` on behalf of a periodic task. OnProposalDone() later receives the result.
   // Returns false without proposing if the task's previous proposal is still outstanding or has
-  // just failed. This restriction does not apply to kPublish.
+  // just failed. This restriction does not apply to kPublish. If `only_term` is not 0, the proposal
+  // fails unless this member is the leader of that term.
   bool ProposeForTask(PeriodicTask task,
                       RequestKind kind,
                       Buffer request,

@@ -8,15 +8,18 @@
 namespace mainstay::member {
 namespace {
 
-// The pause before a failed call is retried. etcd uses the same value.
+// The pause before a failed call is retried, so that a refused connection causes no busy loop. etcd
+// uses the same value.
 constexpr std::chrono::nanoseconds kPause = std::chrono::milliseconds(50);
 // An etcd leader may wait this long for its apply loop before it responds to a lease request. This
-// time is added to the timeout of each forwarded request.
+// time is added to the timeout of each forwarded request. The rest of that timeout is one election
+// timeout, after which a silent leader is probably being replaced.
 constexpr std::chrono::nanoseconds kApplyWaitMax = std::chrono::seconds(1);
 
 }  // namespace
 
 void LeaderCalls::SendCall(Request request, Responder responder) {
+  // FailAll() may already have run, and the request would then never get its reply.
   if (!c_.shared.accepting.load()) {
     return responder.Send(Error::kStopped);
   }
@@ -94,6 +97,8 @@ bool LeaderCalls::Run(MonoTime now) {
     MutexLock lock(mu_);
     for (auto at = open_.begin(); at != open_.end();) {
       Open& open = at->second;
+      // A new leader is asked at once. Waiting for the call to the old one could let the lease
+      // expire.
       const bool is_due = open.sent_to != leader || open.retry_at <= now;
       // A keep-alive is not repeated once its client has gone, because it would extend the lease
       // of a client that may be dead.

@@ -11,7 +11,7 @@ namespace mainstay::member {
 namespace {
 
 // A request is the term, followed by an ID and the remaining nanoseconds for each lease. Each is
-// one word, so this many leases keep the body below 64 KiB.
+// one word, so this many leases keep the body below 64 KiB. A peer rejects a larger call.
 constexpr size_t kDeadlinesPerCall = 4000;
 constexpr size_t kDeadlineWordBytes = 8;
 
@@ -35,16 +35,19 @@ Sequence LeaseHandover::Send(Term term, MonoTime fault_began, absl::AnyInvocable
   if (lessor_.size() == 0) {
     co_return done();
   }
-  // Apply all entries of `term` first. They may have revoked a lease and granted its ID again.
+  // Apply all entries of `term` first. They may have revoked a lease and granted its ID again, and
+  // the old deadline would then end the new lease early.
   Step step;
   consensus_.ReadBarrier(step.responder());
   Error error = (co_await step).error;
   // Measure from the start of the fault that caused the handover, because clients may have been
-  // unable to renew since then.
+  // unable to renew since then. Without a fault, `fault_began` is kNever, and the current time
+  // counts.
   const std::vector<lease::TimeLeft> leases =
       lessor_.FormerDeadlines(term, std::min(fault_began, c_.clock.Now()));
   // The clients of a member that shuts down must reconnect before they can renew. Leave them time
   // for that, or a lease that was about to be renewed would expire because of a planned restart.
+  // Two election timeouts are a round choice. A longer time would keep abandoned leases longer.
   const lease::Time least = stopping_.load() ? 2 * c_.options.election_timeout : lease::Time(0);
   for (size_t at = 0; at < leases.size() && error == Error::kOk; at += kDeadlinesPerCall) {
     c_.peers.SendCall(
@@ -68,6 +71,7 @@ Sequence LeaseHandover::Receive(std::string body,
     co_return done({kHttpBadRequest});
   }
   // The lessor becomes the primary only when this member has applied an entry of its own term.
+  // Until then it would ignore the deadlines.
   Step step;
   consensus_.ReadBarrier(step.responder());
   const Error error = (co_await step).error;

@@ -14,7 +14,8 @@ namespace mainstay::member {
 namespace {
 
 // Builds the HTTP request with which a follower forwards a lease keep-alive to the leader. An etcd
-// follower sends the same request.
+// follower sends the same request. The status 404 is a final answer: the lease does not exist. Any
+// other unusable response yields nullopt, so LeaderCalls tries again, possibly with a new leader.
 LeaderCalls::Request RenewCall(const SharedState& shared, LeaseId id) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id.value());
@@ -54,6 +55,8 @@ LeaderCalls::Request TimeToLiveCall(const SharedState& shared, LeaseId id) {
   return {CallOf(transport::kLeaseTimeToLiveRoute, request.SerializeAsString()), read};
 }
 
+// A checkpoint is a remaining TTL in the Raft log, from which the next leader starts. A remaining
+// TTL of 0 clears it.
 Buffer ClearCheckpointRequest(LeaseId id) {
   etcdserverpb::LeaseCheckpointRequest request;
   request.add_checkpoints()->set_id(id.value());
@@ -79,6 +82,7 @@ bool LeaseRouter::ApplyLags() const {
 // Returns true if this member must confirm with a quorum that it is still the leader before it
 // responds to a lease request. For example, a leader whose process was paused may have been
 // replaced. It could then renew a lease that the new leader has long since revoked.
+// ViewIsLinearizable() holds only for the sole voter, which nobody can replace.
 bool LeaseRouter::MustConfirmLeadership() const {
   return c_.shared.leadership.InDoubt(c_.clock.Now()) && !c_.shared.ViewIsLinearizable();
 }
@@ -87,7 +91,8 @@ bool LeaseRouter::MustConfirmLeadership() const {
 // unapplied entries do not matter, so a slow applier does not delay renewals.
 bool LeaseRouter::MayBeRevoked(LeaseId id) const {
   const SharedState& shared = c_.shared;
-  // Only the revocations that this member has appended as the leader are recorded.
+  // Only the revocations that this member has appended as the leader are recorded. Until it has
+  // applied an entry of its own term, an entry of an earlier leader may revoke any lease.
   return Term(shared.applied_term.load()) != shared.leadership.term() ||
          shared.revocations.AnyAfter(id, Index(shared.applied_index.load()));
 }
@@ -106,12 +111,15 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   while (true) {
     const bool leads = leadership.leads();
     if (!leads && from == From::kClient) {
+      // PartOf() ends the retries when the client has gone. They would extend a dead client's
+      // lease.
       leader_calls_.SendCall(RenewCall(c_.shared, id), step.responder().PartOf(responder));
       Reply from_leader = co_await step;
       // kLeaderChanged means that this member has become the leader, and must renew by itself.
       if (from_leader.error != Error::kLeaderChanged || responder.abandoned()) {
         co_return responder.Send(std::move(from_leader));
       }
+      // An earlier wait says nothing about the new term, which may also have a new checkpoint.
       waited = false;
       cleared_round = 0;
       continue;
@@ -137,6 +145,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       reply.body = LeaseRenewResult{result.granted_ttl_seconds};
       co_return responder.Send(std::move(reply));
     }
+    // Another barrier would not help. A forwarding member retries with the current leader (I2).
     if (result.outcome == kNotPrimary && (waited || !leads)) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
@@ -149,6 +158,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       }
     } else if (result.outcome == kClearCheckpoint) {
       cleared_round = result.checkpoint_round;
+      // Only in this term: what this lessor knows about the checkpoint is void under a new leader.
       consensus_.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                             leadership.term(), step.responder());
     } else {
@@ -172,6 +182,7 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
     waited = error == Error::kOk;
+    // After a failure, the checkpoint may still be in force, and must not count as cleared.
     cleared_round = waited ? cleared_round : 0;
   }
 }
@@ -179,11 +190,13 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
 Sequence LeaseRouter::TimeToLive(LeaseId id, From from, Responder responder) {
   Step step;
   while (!c_.shared.leadership.leads()) {
+    // I2
     if (from == From::kMember) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
     leader_calls_.SendCall(TimeToLiveCall(c_.shared, id), step.responder());
     Reply from_leader = co_await step;
+    // kLeaderChanged means that this member has become the leader, and must answer by itself.
     if (from_leader.error != Error::kLeaderChanged) {
       co_return responder.Send(std::move(from_leader));
     }

@@ -20,10 +20,12 @@ namespace {
 using Kind = MemberChange::Kind;
 
 // As in etcd, a member counts as healthy once it has been connected for this long without a break.
+// A member in a crash loop, or behind a flapping link, would otherwise look healthy at times.
 constexpr std::chrono::nanoseconds kHealthyFor = std::chrono::seconds(5);
 // The timeout of a health probe is the election timeout, clamped to these bounds. It must stay
 // below etcdctl's default command timeout of five seconds, so that the operator sees which member
-// failed the probe.
+// failed the probe. The lower bound keeps a short election timeout from failing a member that is
+// merely busy.
 constexpr std::chrono::nanoseconds kProbeTimeMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kProbeTimeMax = std::chrono::seconds(3);
 constexpr std::string_view kNotResponding = "is not responding";
@@ -110,7 +112,9 @@ void LogRefusal(const MemberChange& change, MemberId self, const Reply& refusal)
 }
 
 // Returns true if `change` removes a member that may bypass a broken link for the member `id`. If A
-// reaches C only through B, then C looks healthy, but removing B cuts it off.
+// reaches C only through B, then C looks healthy, but removing B cuts it off. The ID 0 is excluded,
+// because `via` is 0 for every direct link. If this member is the one to go, it cannot see which
+// relay `id` uses, so any report of a relay counts.
 bool RemovesRelayOf(const Context& context, const MemberChange& change, MemberId id) {
   return change.kind == MemberChange::Kind::kRemove && change.id != raft::kNoMember &&
          (change.id == context.self ? context.peers.ReportOf(id).needs_relay()
@@ -144,8 +148,10 @@ void MembershipChanges::Change(MemberChange change, Responder responder) {
   CheckAndPropose(std::move(change), std::move(responder));
 }
 
-// Updates a member's peer URLs, keeping their order as etcd does. Unlike etcd, Mainstay validates
-// the URLs first, because a malformed URL would make the member unreachable.
+// Updates a member's peer URLs, keeping their order as etcd does. Unlike etcd 3.7, Mainstay
+// validates the URLs first, because an etcd member panics when it applies a malformed one. An
+// update does not change the voters, so it needs no health check, and Index(0) lets other changes
+// precede it.
 void MembershipChanges::Update(const MemberChange& change, Responder responder) {
   const auto valid = [](const auto& url) { return CheckUrl(url, UrlRules::kMembership).ok(); };
   if (change.peer_urls.empty() || !std::ranges::all_of(change.peer_urls, valid)) {
@@ -154,10 +160,11 @@ void MembershipChanges::Update(const MemberChange& change, Responder responder) 
   consensus_.ProposeConfChange(ToConfChange(change, c_.options), Index(0), std::move(responder));
 }
 
-// A promotion is always checked. etcd forwards it to the leader, because only the leader knows
-// whether the learner is in sync. Mainstay instead probes the learner directly, so any member can
-// decide. This also works for clients that authenticate with a certificate and so lack the auth
-// token that forwarding needs.
+// A promotion is checked even without --strict-reconfig-check, as in etcd, because a lagging
+// learner could stall the commits as a voter. etcd forwards the request to the leader, because only
+// the leader knows whether the learner is in sync. Mainstay instead probes the learner directly, so
+// any member can decide. This also works for clients that authenticate with a certificate and so
+// lack the auth token that forwarding needs.
 //
 // The removal of a learner changes no quorum, so it is checked only if a voter needs that learner
 // as its relay.
@@ -261,8 +268,9 @@ Sequence MembershipChanges::Check(MemberChange change, Responder responder) {
   // check for a promotion, because this member may not know a newly added learner until the read
   // barrier below completes.
   Reply verdict = change.kind == Kind::kPromote ? Reply() : Evaluate(change, std::nullopt);
-  // Send health probes to the voters, unless the change adds a learner. A learner does not affect
-  // the quorum, so it is enough that Evaluate() has checked the peer connections.
+  // Send health probes to the voters, unless the change adds a learner. That leaves the actual
+  // quorum as it is, so a wrong verdict cannot stop the cluster. The test of the peer connections
+  // in Evaluate() above is then enough, and is all that etcd does.
   if (verdict.error == Error::kOk && !change.is_learner) {
     // The read barrier serves as this member's own health probe. It also brings the local member
     // list up to date.
@@ -321,9 +329,11 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
                  : Reply();
     }
     if (cluster->IsOnlyVoter(change.id)) {
+      // etcd's strict check gives this error here. kLastVoter is for the case without that check.
       return Refusal(Error::kMemberNotEnoughStarted,
                      NameOf(*member) + " is the only voting member; add another one first");
     }
+    // The remaining voters that have ever started must form a quorum. Likewise for a promotion.
     return cluster->ReadyToRemoveVoter(change.id) ? EvaluateQuorum(*cluster, change, probes)
                                                   : NotEnoughStarted(*cluster);
   }
@@ -344,9 +354,10 @@ Reply MembershipChanges::Evaluate(const MemberChange& change, const Probes& prob
 Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
                                         const MemberChange& change,
                                         const Probes& probes) const {
-  // As in etcd, a voter that connected less than kHealthyFor ago may be unstable. Such a voter does
-  // not count as healthy when adding a member or removing a running member. It does count when
-  // promoting a learner or removing a member that is down.
+  // A voter that connected less than kHealthyFor ago may be unstable. It does not count as healthy
+  // when adding a member or removing a running member. Those are the two changes for which etcd
+  // tests the connections. Removing a member that is down takes no working voter away, and a
+  // promotion adds one that has just passed its probe. Neither needs to wait.
   const bool removes_running_member =
       change.kind == Kind::kRemove && (change.id == c_.self || ActiveSince(change.id) != kNever);
   const bool needs_steady_members = change.kind == Kind::kAdd || removes_running_member;
@@ -366,8 +377,9 @@ Reply MembershipChanges::EvaluateQuorum(const membership::View& cluster,
       causes.push_back(name + " has been connected for less than 5 seconds");
     }
   }
-  // Count a newly added member when computing the size of the quorum. As in etcd, count it even if
-  // it is a learner, because it will become a voter.
+  // A new member raises the quorum before it runs, so it counts toward `total`, but not as healthy.
+  // A learner does not raise the quorum until it is promoted. It is counted only because etcd 3.7
+  // counts it, so that both refuse the same additions.
   const size_t total = voters.size() + (change.kind == Kind::kAdd ? 1 : 0);
   const size_t healthy = voters.size() - causes.size();
   if (healthy >= membership::QuorumOf(total)) {
@@ -433,6 +445,8 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
     co_return done(true);
   }
   Step step;
+  // Raft picks the successor (kNoMember), and abandons the transfer after one election timeout. The
+  // longer limit is only a backstop.
   consensus_.TransferLeadership(raft::kNoMember, 2 * c_.options.election_timeout, step.responder());
   Error error = (co_await step).error;
   if (error == Error::kLeaderTransferTimeout && c_.shared.leadership.leads()) {

@@ -30,9 +30,10 @@ CallResponse Unreadable() {
   return TextResponse(kHttpBadRequest, "error unmarshalling request");
 }
 
-// The HTTP responses for a failed learner promotion. Only Mainstay sends the last two responses in
-// the table. etcd sends a generic "Internal Server Error" instead, which hides the cause and makes
-// the forwarding member retry until its client times out.
+// The HTTP responses for a failed learner promotion. An etcd follower recognizes the first three by
+// their status and text, and passes them to its client. After any other, it retries until its
+// client times out. For the last two, etcd sends a generic "Internal Server Error". Mainstay keeps
+// the status, but names the cause.
 constexpr std::pair<Error, int> kPromoteErrors[] = {
     {Error::kMemberNotFound, kHttpNotFound},
     {Error::kMemberNotLearner, kHttpPreconditionFailed},
@@ -51,12 +52,17 @@ CallResponse PromoteError(Error error) {
           JsonObject().Add("message", "Internal Server Error").Finish()};
 }
 
+// etcd's corruption check recognizes these two errors by their text, and does not take them for a
+// failure to reach the peer.
 CallResponse HashError(Error error) {
   return TextResponse(kHttpBadRequest, error == Error::kCompacted || error == Error::kFutureRev
                                            ? InternalErrorText(error)
                                            : "the store could not be hashed");
 }
 
+// This function and the next give the statuses and texts of etcd's lease handler. The forwarding
+// member retries after any of them. kLeaderChanged means that the leader was deposed during the
+// lookup, for which etcd sends 500.
 CallResponse LeaseError(Error error) {
   return error == Error::kNotPrimaryLessor
              ? TextResponse(kHttpBadRequest, InternalErrorText(Error::kNotPrimaryLessor))
@@ -210,11 +216,12 @@ void ServeTimeToLive(Components& member, PeerCall call) {
   }
   const LeaseId id(request.leasetimetoliverequest().id());
   const bool keys = request.leasetimetoliverequest().keys();
-  // Only etcd asks for the keys.
+  // Only etcd asks for the keys. A Mainstay follower reads them from its own store.
   const auto write = [&boot = member.boot, id, keys](const Reply& reply) -> CallResponse {
     const auto& result = std::get<LeaseTimeToLiveResult>(reply.body);
     const auto attached = boot.store->View().KeysOfLease(id, {}, keys ? SIZE_MAX : 0);
-    // A revocation removes the lease before its keys, so it cannot cut the list short unnoticed.
+    // A revocation removes the lease before its keys. So if the lease still exists after the keys
+    // were read, the list is complete. A negative TTL means that the lease does not exist.
     return result.ttl_s < 0 || !boot.lessor->Exists(id)
                ? TextResponse(kHttpNotFound, InternalErrorText(Error::kLeaseNotFound))
                : CallResponse{kHttpOk, transport::kProtobufBody,
@@ -303,6 +310,7 @@ std::string_view PromoteErrorText(Error error) {
       return InternalErrorText(error);
     }
   }
+  // The text becomes a metric label, so all other errors share one.
   return error == Error::kOk ? "" : ErrorText(Error::kTimeout);
 }
 

@@ -47,10 +47,15 @@ class PeerHost : public transport::Host {
     if (c_.options.shadow && message.type == raft::MessageType::kApp) {
       RecordArrival(message);
     }
-    // A member that may have been emptied must find that out before it votes or acknowledges.
+    // A member whose data directory may have been emptied must find that out before it votes or
+    // acknowledges entries, or it could vote twice in one term. LogRepair drops such messages while
+    // it asks the sender whether this member has served before.
     return !member_.log_repair.Admit(message) || member_.driver.Step(std::move(message));
   }
 
+  // This needs no Refuses() check. Each snapshot is an HTTP request of its own, whose lineage the
+  // transport has just checked. LogRepair::Admit() holds back only votes, appends and heartbeats. A
+  // leader sends a snapshot only to a follower that has recently responded to it.
   StatusOr<std::unique_ptr<transport::SnapshotSink>> OnSnapshot(
       raft::Message message, transport::SnapshotFormat format) override {
     if (Status checked = CheckPeerMessage(message); !Accept(checked, message.from)) {
@@ -94,8 +99,10 @@ class PeerHost : public transport::Host {
     }
     if (c_.shared.repair.store_ok() &&
         c_.shared.applied_index.load() < c_.shared.commit_index.load()) {
-      // This member has unapplied entries, so the list of voters that is used below may be outdated.
-      // Decide later, when the peer reports the removal again.
+      // This member has unapplied entries, so the list of voters that is used below may be
+      // outdated. Decide later, when the peer reports the removal again. A member with a faulty
+      // store cannot wait. Its applier stops until it gets a copy of the store, and no peer gives
+      // one to a removed member. It would run forever, so it decides on the list that it has.
       return;
     }
     std::vector<MemberId> voters = c_.cluster.view()->Voters();
@@ -103,9 +110,9 @@ class PeerHost : public transport::Host {
     const size_t refusing =
         std::erase_if(voters, [this](MemberId id) { return removed_by_.contains(id); });
     // If no voter has reported the removal and no quorum is left, the member list is empty. A
-    // member that has just joined then believes the one report. A member that has lost its data
-    // does not, because the report may come from a forced peer while the real cluster still lists
-    // it.
+    // member that has just joined then believes the one report. A member that has lost its data, so
+    // that its log is not kComplete, does not. The report may come from a peer that was started
+    // with --force-new-cluster, while the real cluster still lists this member.
     const bool quorum_is_left = voters.size() >= quorum;
     const bool is_credible = refusing > 0 || c_.shared.repair.log() == LogPhase::kComplete;
     if (!quorum_is_left && is_credible) {
@@ -125,11 +132,13 @@ class PeerHost : public transport::Host {
   }
 
  private:
-  // Tells SplitGuard that `peer` has turned this member away. The peer's URLs come from the list
-  // that the transport dials, because the store's member list may lack it until the WAL is
-  // replayed. Suppose that the cluster was recovered while this member was down. If the first
-  // refusal were lost, the member could begin to serve before the second. It would then take that
-  // recovery for one that began beside a serving cluster, and would not give way to it.
+  // Tells SplitGuard, which applies the rules against a split, that `peer` has turned this member
+  // away. kExpelled means "you were removed", and kRejected means "our clusters differ". The peer's
+  // URLs come from the list that the transport dials, because the store's member list may lack it
+  // until the WAL is replayed. Suppose that the cluster was recovered while this member was down.
+  // If the first refusal were lost, the member could begin to serve before the second. It would
+  // then take that recovery for one that began beside a serving cluster, and would not give way to
+  // it.
   void NoticeRefusal(MemberId peer, Contact contact) {
     const transport::Members dialed = member_.PeerMembers();
     const auto found = std::ranges::find(dialed.members, peer, &transport::PeerInfo::id);
@@ -139,9 +148,10 @@ class PeerHost : public transport::Host {
   }
 
   // Adds the current time to etcd's entries, which have none. From the WAL, the time reaches the
-  // history and the backups. It changes nothing else, and etcd would ignore the field. A shadow
-  // that is catching up adds no time, because its entries may have been written long before they
-  // arrive.
+  // history and the backups, where it allows a restore to a point in time. It changes nothing else,
+  // and etcd would ignore the field. A configuration change has another format, without that field.
+  // A shadow that is catching up adds no time, because its entries may have been written long
+  // before they arrive.
   void RecordArrival(raft::Message& append) const {
     const WallTime arrived = c_.clock.WallNow();
     const bool in_sync = c_.clock.Now() < c_.shared.in_sync_until.load();

@@ -22,7 +22,8 @@ namespace mainstay::member {
 namespace {
 
 // Returns true if `text` is a cluster version that this member supports. A version above this
-// member's own is invalid, because a cluster runs at the lowest version of its members.
+// member's own is invalid, because a cluster runs at the lowest version of its members. etcd panics
+// when it applies a version that it cannot parse, so only the plain form "3.7.0" passes.
 bool IsClusterVersion(const std::string& text) {
   const std::optional<Version> version = ParseServerVersion(text);
   return version && version->Full() == text && version >= ParseServerVersion(kClusterVersionMin) &&
@@ -47,6 +48,7 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
       return wire::Parse(entry.request, &request) && IsClusterVersion(request.ver());
     }
     case RequestKind::kDowngradeInfoSet: {
+      // A request that is not `enabled` cancels a downgrade, and has no version.
       membershippb::DowngradeInfoSetRequest request;
       return wire::Parse(entry.request, &request) &&
              (!request.enabled() || IsClusterVersion(request.ver()));
@@ -58,6 +60,7 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
              cluster.view()->members.contains(MemberId(request.member_id()));
     }
     default:
+      // etcd would crash on a user or role name that is too long for a bbolt key.
       return CheckEtcdLimits(static_cast<RequestKind>(entry.kind), entry.request) == Error::kOk;
   }
 }
@@ -67,6 +70,7 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
   if (!change.ok()) {
     return InvalidArgument("the entry is not a ConfChange");
   }
+  // A removal carries only the ID. Every other change describes its member in a JSON context.
   if (change->type != raft::ConfChangeType::kRemoveNode) {
     const auto context = membership::ChangeContextFromJson(change->context.view());
     // Raft reads `node_id` and the member list reads the context, so the two must agree. No member
@@ -78,7 +82,8 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
       return InvalidArgument("the ConfChange does not describe its member");
     }
     // Validate the peer URLs. etcd proposes a member update without validating them, and every etcd
-    // member then panics when it applies a malformed URL. Only a promotion has no URLs.
+    // member then panics when it applies a malformed URL. Only a promotion has no URLs. An update
+    // uses its URLs whatever `is_promote` says, so that flag must not exempt it.
     if (!context->is_promote || change->type == raft::ConfChangeType::kUpdateNode) {
       MS_RETURN_IF_ERROR(membership::ParseUrls(context->member.peer_urls).status());
     }
@@ -109,9 +114,10 @@ Status CheckPeerMessage(const raft::Message& message) {
   if (message.term != Term(0) && snapshot.term > message.term) {
     return InvalidArgument("the snapshot is from a later term than its sender");
   }
-  // A follower forwards proposals and reads with at least one entry and with term 0. etcd panics if
-  // it has to forward such a message again and finds a term. The exception is a proposal with a
-  // stamp, which is never forwarded again (docs/internals/repeated-proposals.md).
+  // A follower forwards proposals and reads with at least one entry and with term 0. etcd panics on
+  // such a message without an entry, and also if it has to forward one again and finds a term. The
+  // exception is a proposal with a stamp, which is never forwarded again
+  // (docs/internals/repeated-proposals.md).
   const bool forwarded =
       message.type == raft::MessageType::kProp || message.type == raft::MessageType::kReadIndex;
   const bool stamped = message.type == raft::MessageType::kProp && !message.extension.empty();
@@ -152,7 +158,8 @@ Status AdmitPeerProposal(const membership::Cluster& cluster, raft::Entry* entry)
     entry->data = wire::Canonicalize(EntrySchema(), entry->data.view());
   }
   DecodedEntry decoded;
-  // Every member gives its proposals an ID. A request of an unknown kind would stop the members
+  // Every member gives its proposals an ID, by which it finds the waiting client. An entry without
+  // one is therefore not from a correct member. A request of an unknown kind would stop the members
   // that apply it (decision D41).
   if (!DecodeAnyEntry(entry->data.view(), &decoded) || decoded.header.id == 0) {
     return InvalidArgument("the entry has no id, or no request that this version knows");

@@ -12,6 +12,7 @@
 namespace mainstay::member {
 
 QuotaRepeater::Readers QuotaRepeater::ConnectedReaders() const {
+  // This member is always in the set, so it repeats its table once after each of its own starts.
   Readers readers{{c_.self, MonoTime(0)}};
   bool all_read = true;
   for (const MemberId id : c_.Others()) {
@@ -51,6 +52,9 @@ void QuotaRepeater::Tick() {
 
 Round QuotaRepeater::Repeat(Buffer request, Readers readers) {
   Pending<Reply> proposed(c_.mailbox);
+  // Term(0) ties the proposal to no leader's term, so a follower may forward it. The reply
+  // kCanceled is no failure to warn of: a newer table came first, and the next tick repeats that
+  // one.
   proposer_.ProposeOwn(kQuotaRequestKind, std::move(request), Term(0),
                        Responder::Calling(proposed.callback()));
   const Reply reply = co_await proposed;

@@ -60,6 +60,7 @@ void Server::Start() {
   start("raft", parts_->driver, parts_->shared.raft);
   start("timer", parts_->housekeeper, parts_->shared.timer);
   start("disk", parts_->disk_monitor, parts_->shared.disk_monitor);
+  // SplitGuard works by asking other servers, which it cannot do without this function.
   if (parts_->env.get_from_peer) {
     start("split", parts_->split_guard, parts_->split_guard.waker());
   }
@@ -75,14 +76,15 @@ void Server::Start() {
 void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
   parts_->shared.stopping.store(true);
   parts_->lease_handover.OnShutdown();
-  // `led` is read now, because the transfer clears it. Only a former leader has lease deadlines.
+  // `led` is read now, because the transfer clears it. Only a former leader has lease deadlines. If
+  // this member still leads, for example as the only voter, there is no successor to send them to.
   parts_->changes.HandOver([this, led = parts_->boot.lessor->primary_term(),
                             done = std::move(done)](bool handed_over) mutable {
     if (!handed_over || !led || parts_->shared.leadership.leads()) {
       return done(handed_over);
     }
-    // Every transfer sends the deadlines in the background, but the shutdown would cut that
-    // short.
+    // Every transfer sends the deadlines in the background, but the shutdown would cut that short.
+    // So send them again, and wait. kNever says that no fault has kept clients from renewing.
     parts_->lease_handover.Send(*led, kNever, [done = std::move(done)]() mutable { done(true); });
   });
 }
@@ -122,10 +124,14 @@ void Server::Stop(const std::function<void()>& before_flush) {
   parts_->jobs.Stop();
   parts_->driver.FailAll(Error::kStopped);
   parts_->applier.FailAll(Error::kStopped);
+  // This may mark the data directory for rejoining another cluster, so no write may follow it.
   parts_->split_guard.OnStopped();
   if (parts_->shared.fatal.raised()) {
+    // The state in memory may be half applied, and a flush would make it durable.
     return;  // After a fatal error, do not flush. The next startup replays the WAL instead.
   }
+  // The process pauses here briefly. Test harnesses remove the data directory right after SIGTERM,
+  // which fails if the flush creates files in it meanwhile.
   if (before_flush) {
     before_flush();
   }
@@ -189,6 +195,7 @@ MemberStatus Server::GetStatus() const {
   status.leader = parts_->shared.leadership.leader();
   status.raft_index = parts_->shared.commit_index.load();
   status.raft_applied_index = parts_->shared.applied_index.load();
+  // As in etcd, this is the term of the last applied entry.
   status.raft_term = parts_->shared.applied_term.load();
   status.is_learner = is_learner();
   status.cluster_version = cluster->cluster_version;
@@ -223,6 +230,7 @@ const Context& Server::context() const {
 }
 
 PeerRoutes& Server::peer_routes() {
+  // Once the member runs, other threads read the routes without a lock.
   MS_CHECK(tasks_.empty());
   return parts_->routes;
 }
@@ -272,6 +280,8 @@ void Server::Propose(std::span<Proposal> batch) {
 }
 
 Error Server::CheckQuota(RequestKind kind, std::string_view request) {
+  // The permission is not checked yet, and a client without one must not be able to raise the
+  // alarm.
   return authorizer().enabled() ? Error::kOk : parts_->proposer.CheckQuota(kind, request);
 }
 

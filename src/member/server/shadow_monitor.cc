@@ -98,7 +98,9 @@ ShadowMonitor::ShadowMonitor(const Context& context, RepairHost& host, Replicati
 ShadowVerdict ShadowMonitor::verdict() const {
   MutexLock lock(mu_);
   ShadowVerdict out = record_;
-  // One comparison may fail, for example because that follower restarts.
+  // The verdict "equal" must expire, or a shadow that compares nothing would show it forever. It
+  // lasts for two periods and one slow hash, because one comparison may fail, for example when the
+  // voter restarts.
   const bool is_recent = UnixTime(c_.clock) - seconds(out.last_equal_time()) <
                          2 * c_.options.corrupt_check_time + kVoterHashTimeout;
   out.set_state(!out.difference().empty() ? "different" : is_recent ? "equal" : "unknown");
@@ -118,11 +120,14 @@ void ShadowMonitor::Tick(MonoTime now) {
     MS_LOG(kError, "cannot read the shadow's record; to begin a new one, delete it and restart")
         .Error(Message(loaded_));
   }
-  // etcd would otherwise send its snapshot again and again.
+  // Stop the shadow. etcd would otherwise send its snapshot again and again, which burdens the
+  // cluster that the shadow must not disturb.
   if (c_.shared.SnapshotLacksSpace()) {
     c_.shared.fatal.Raise(ResourceExhausted(
         "etcd's snapshot does not fit; enlarge the shadow's disk, or remove the shadow"));
   }
+  // A shadow that someone has promoted can win an election. It sends nobody a snapshot, so a
+  // follower that needs one would stay behind.
   if (c_.shared.leadership.leads() && !resignation_.running()) {
     resignation_ = Resign();
   }
@@ -147,6 +152,7 @@ Round ShadowMonitor::ConfirmSync(MonoTime now) {
   host_.ReadBarrier(Responder::Calling(barrier.callback()));
   const Reply caught_up = co_await barrier;
   if (caught_up.error == Error::kOk) {
+    // `now` is the start of the barrier, because the barrier says nothing about later commits.
     c_.shared.in_sync_until.store(now + kSyncLagMax);
   }
 }
@@ -162,7 +168,8 @@ Round ShadowMonitor::Resign() {
 std::vector<ShadowMonitor::KvHash> ShadowMonitor::NewCompactionHashes() {
   std::vector<KvHash> hashes = host_.StateHashes().compactions;
   std::ranges::reverse(hashes);
-  // Leave out the newest one. If etcd has not finished that compaction, it would compute a hash.
+  // Leave out the newest one. If etcd has not finished that compaction, it has no stored hash for
+  // it, and would read its whole database to compute one.
   if (!hashes.empty()) {
     hashes.pop_back();
   }
@@ -188,7 +195,7 @@ Round ShadowMonitor::Compare(MonoTime now) {
   const auto period = c_.options.corrupt_check_time;
   // Ask for a costly hash only if nothing was found equal for a whole period. That is measured on
   // the wall clock, so that restarts do not cause more hashes. abs() covers a clock that was set
-  // back.
+  // back. `next_full_hash_` keeps a comparison that fails from costing etcd a hash at every round.
   if (now >= next_full_hash_ &&
       std::chrono::abs(UnixTime(c_.clock) - seconds(verdict().last_equal_time())) >= period) {
     Pending hashed = HashOwnStore(c_, host_);
@@ -199,7 +206,8 @@ Round ShadowMonitor::Compare(MonoTime now) {
     }
   }
   for (const KvHash& own : hashes) {
-    // After a mismatch, the other voters show whether the shadow or that voter stands alone.
+    // After a mismatch, the other voters show whether the shadow or that voter stands alone. From
+    // then on, every comparable hash is listed, even an equal one.
     std::vector<std::string> mismatch;
     const std::vector<MemberId> voters = NextVoters();
     for (const MemberId voter : voters) {
@@ -207,6 +215,8 @@ Round ShadowMonitor::Compare(MonoTime now) {
       Pending asked = c_.Ask(one, HashRequest(ComparableRevision(own)), kVoterHashTimeout);
       const MemberResponses responses = co_await asked;
       const PeerHashResponse theirs = ParseComparable(own, responses).at(voter);
+      // Try again at the next round if that is free. A voter that responded with 200 did compute a
+      // hash, although at too old a revision, so it gets its pause.
       if (theirs.error == Error::kFutureRev && !responses.front().ok()) {
         next_full_hash_ = now;  // The voter was a little behind, and has computed nothing.
       }
@@ -221,6 +231,8 @@ Round ShadowMonitor::Compare(MonoTime now) {
       } else {
         mismatch.push_back(fmt::format("{} on {}", theirs.hash.hash, HexId(voter.value())));
       }
+      // Without a mismatch, one voter is enough, even if its response was useless. Asking the next
+      // could make every voter read its whole database.
       if (mismatch.empty()) {
         break;
       }
@@ -235,7 +247,8 @@ void ShadowMonitor::RecordEqual(const KvHash& own) {
   MutexLock lock(mu_);
   record_.set_last_equal_time(UnixTime(c_.clock).count());
   const uint64_t installs = c_.shared.installs.load();
-  // Revisions that came in a snapshot prove nothing, because etcd has computed them.
+  // Revisions that came in a snapshot prove nothing, because etcd has computed them. The first
+  // comparison counts none either, because the shadow has copied its first state too.
   const bool were_copied = std::exchange(installs_, installs) != installs;
   if (record_.first_equal_time() == 0) {
     record_.set_first_equal_time(record_.last_equal_time());
@@ -279,7 +292,9 @@ Round ShadowMonitor::Save() {
   }
 }
 
-// Saves a snapshot, because a compaction or a snapshot from the leader can erase the difference.
+// Saves a snapshot, because a compaction or a snapshot from the leader can erase the difference. An
+// existing file is kept, because it is the closest to the finding. It is complete, because it gets
+// its name last.
 Status ShadowMonitor::WriteEvidence() const {
   const std::string path = c_.member_dir + kEvidenceFile, partial = path + ".part";
   if (c_.files.Exists(path)) {

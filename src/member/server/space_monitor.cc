@@ -69,6 +69,8 @@ void SpaceMonitor::Tick(MonoTime now) {
   live_bytes_.Set(static_cast<double>(total.live_bytes));
   history_bytes_.Set(static_cast<double>(total.history_bytes));
   const Fill fill = space_.fill_within_quota();
+  // The ratio and the warning use fill_within_quota(), because the operator must see the quota
+  // coming even where a stored alarm enforces it. A full disk can make the limit 0.
   used_ratio_.Set(static_cast<double>(fill.bytes) / std::max(static_cast<double>(fill.limit), 1.0));
   WarnIfAlmostFull(view, total, now);
   ReportIfFull();
@@ -83,8 +85,11 @@ void SpaceMonitor::Tick(MonoTime now) {
   }
 }
 
-// This member checks its own clients' writes until some member is known to lack the space rules.
-// Those checks need no support from the others, because they never affect how an entry is applied.
+// Turns the reserve and the prefix quotas off while a member runs etcd. Each member enforces them
+// only on its own clients, before it proposes. etcd does not, so its clients could exceed a prefix
+// quota at will. At the quota, etcd also raises the stored NOSPACE alarm, which stops the puts on
+// all members, so the reserve could not be used. A member that has not been heard from counts as
+// supporting the rules. A wrong guess is safe, because they never affect how an entry is applied.
 void SpaceMonitor::NoticeUnsupportedMembers() {
   const std::vector<MemberId> unsupported = c_.EtcdMembers();
   if (space_.supported() && !unsupported.empty()) {
@@ -126,6 +131,8 @@ void SpaceMonitor::WarnIfAlmostFull(const mvcc::ReadView& view,
 }
 
 void SpaceMonitor::ReportIfFull() {
+  // Unlike fill_within_quota(), fill() leaves out a quota that the stored alarm enforces. That
+  // alarm reports itself and lasts until it is disarmed, so "no longer full" would be untrue.
   const Fill fill = space_.fill();
   // A full store raises no stored alarm, but the alerts that were written for etcd watch the
   // alarm's metric. When space is back, the metric must stay set if a stored alarm exists too.

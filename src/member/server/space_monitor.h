@@ -48,6 +48,7 @@ class SpaceMonitor {
   // The fields below are used only on the timer thread.
   bool was_full_ = false;
   MonoTime next_export_{0};
+  // A store can stay almost full for days, which must not flood the log.
   LogLimit warnings_{std::chrono::minutes(5)};
 };
 

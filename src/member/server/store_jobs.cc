@@ -14,7 +14,8 @@ namespace {
 
 // The in-memory key index is saved to disk (checkpointed) once its number of unsaved changes
 // reaches both Options::index_changes_min and (index size / kIndexPart). This bounds the work at
-// startup, and keeps the checkpoint cost per write independent of the store's size.
+// startup, and keeps the checkpoint cost per write independent of the store's size. A larger
+// divisor would shorten startup, and write the whole index more often.
 constexpr int64_t kIndexPart = 8;
 // At shutdown, the in-memory key index is saved to disk if it has more than (index size /
 // kIndexPartAtStop) unsaved changes. With fewer changes, saving would barely speed up the next
@@ -132,7 +133,8 @@ void StoreJobs::Tick(MonoTime now) {
     return;
   }
   // RocksDB keeps the compacted keys until the next checkpoint, so a checkpoint also frees space.
-  // While space is short, a much lower minimum therefore trades more writing for that space.
+  // While space is short, a much lower minimum therefore trades more writing for that space. The
+  // factor 16 is a round choice.
   const int64_t changes_min =
       c_.options.index_changes_min / (c_.shared.disk.short_of_space() ? 16 : 1);
   if (const mvcc::Store::IndexLag lag = store_.index_lag();
@@ -143,15 +145,17 @@ void StoreJobs::Tick(MonoTime now) {
                          return store_.WriteIndexCheckpoint(WorkControl(canceled), c_.random);
                        });
   }
+  // The disk plan asks for all garbage to be freed, so the thresholds below do not apply.
   if (c_.shared.disk.collecting.load()) {
     return StartBackgroundJob(
         next_garbage_collection_, now,
         "failed to free disk space; delete keys and compact, or enlarge the disk",
         [this](Canceled& canceled) { return CollectForSpace(canceled); });
   }
-  // Garbage collect the value log when its garbage reaches half the size of the live data. During a
-  // compaction, raise the threshold to three quarters. Collecting earlier would needlessly copy
-  // values that the compaction is about to delete.
+  // Garbage collect the value log when its garbage reaches half the size of the live data. A lower
+  // threshold would save disk space, but copy the live values more often. During a compaction,
+  // raise the threshold to three quarters. Collecting earlier would needlessly copy values that the
+  // compaction is about to delete.
   const auto stored = static_cast<int64_t>(stores_.backend()->ValueLogBytes());
   const int64_t live = store_.published_record_bytes();
   // The minimum keeps a small store from being rewritten again and again for a few bytes.
@@ -159,12 +163,15 @@ void StoreJobs::Tick(MonoTime now) {
       std::max(c_.options.garbage_bytes_min, live / 4 * (store_.published_compacting() ? 3 : 2))) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
                        [this](Canceled& canceled) {
+                         // Rewrite only segments with a lot of garbage, to copy little.
                          return mvcc::CollectGarbage(*stores_.backend(), /*everything=*/false,
                                                      WorkControl(canceled));
                        });
   }
 }
 
+// Space now matters more than the cost of copying, so `everything` also rewrites the segments with
+// little garbage. Defragment() does the same, because its caller expects all space back.
 Status StoreJobs::CollectForSpace(Canceled& canceled) {
   Status status =
       mvcc::CollectGarbage(*stores_.backend(), /*everything=*/true, WorkControl(canceled));
@@ -207,6 +214,7 @@ void StoreJobs::Defragment(Responder responder) {
     MS_FAILPOINT(defragBeforeCopy);
     const Status status =
         mvcc::CollectGarbage(*stores_.backend(), /*everything=*/true, WorkControl(canceled));
+    // Several requests can run at once, and only the last one may clear the gauge.
     if (defragmenting_.fetch_sub(1) == 1) {
       defrag_inflight_.Set(0);
     }
@@ -236,7 +244,8 @@ void StoreJobs::Hash(Responder responder) {
 
 bool IsHashDue(int64_t keys, int64_t previous, int64_t revision) {
   // Hash when the revision crosses a multiple of the period. Rounding to a power of two keeps those
-  // multiples in place while the number of keys changes.
+  // multiples in place while the number of keys changes. A store with up to about kEntriesToHashMax
+  // keys is cheap enough to hash at every compaction.
   const auto period = static_cast<int64_t>(std::bit_floor(static_cast<uint64_t>(keys)));
   return period <= kEntriesToHashMax || revision / period != previous / period;
 }

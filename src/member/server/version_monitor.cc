@@ -11,7 +11,8 @@ namespace mainstay::member {
 namespace {
 
 // The time between two polls of the members' versions. kPeriod is etcd's value. The shorter
-// kFirstPeriod applies until the cluster has a version.
+// kFirstPeriod applies until the cluster has a version, so that a new cluster gets one soon after
+// its last member has started.
 constexpr std::chrono::nanoseconds kPeriod = std::chrono::seconds(4);
 constexpr std::chrono::nanoseconds kFirstPeriod = std::chrono::seconds(1);
 // Shorter than kPeriod, so that a silent member does not delay the next poll.
@@ -20,8 +21,10 @@ constexpr std::chrono::nanoseconds kVersionCallTimeout = std::chrono::seconds(3)
 // since. Every poll ends well within this time.
 constexpr std::chrono::nanoseconds kRoundAgeMax = 2 * kVersionCallTimeout;
 // A new cluster waits up to this many polls for all members to report their versions, because
-// members start one after another. After that it falls back to the lowest supported cluster
-// version. etcd falls back immediately and raises the version later.
+// members start one after another. After that it falls back to the placeholder 3.0.0, because a
+// member may never start. etcd falls back immediately and raises the version later. The wait thus
+// only keeps clients from seeing that placeholder during an ordinary start, and safety does not
+// depend on it.
 constexpr int kUnknownRoundsMax = 5;
 
 }  // namespace
@@ -34,7 +37,8 @@ Round VersionMonitor::Poll(MonoTime now) {
   for (const MemberResponse& one : responses) {
     const std::optional<Version> version =
         ParseServerVersion(Json(one.body())["etcdserver"].String());
-    // A member that has never served may simply not have been started yet.
+    // A member that has never served may simply not have been started yet. It has no client URLs
+    // then, and its silence deserves no warning.
     const membership::Member* const member = cluster->Find(one.member);
     if (!version && member != nullptr && !member->client_urls.empty()) {
       MS_LOG(kWarn, "failed to get version")
@@ -51,6 +55,7 @@ void VersionMonitor::Observe(const membership::View& cluster) {
   if (const auto target = cluster.downgrade.enabled
                               ? ParseServerVersion(cluster.downgrade.target_version)
                               : std::nullopt) {
+    // A downgrade always goes down by exactly one minor version.
     before_downgrade_ = {target->major, target->minor + 1};
   }
 }
@@ -75,7 +80,8 @@ Version VersionMonitor::HoldBack(Version current, Version possible) {
 }
 
 std::optional<std::string> VersionMonitor::Next(const membership::View& cluster, MonoTime now) {
-  // Only a leader collects the result, so an old result is from an earlier time as the leader.
+  // Only a leader collects the result, so an old result is from an earlier time as the leader. Each
+  // result is used once, so that every decision rests on a new poll.
   const std::optional<Polled> polled = std::exchange(polled_, std::nullopt);
   if (!polled || now - polled->began >= kRoundAgeMax) {
     if (now >= next_round_ && !poll_.running()) {

@@ -67,6 +67,7 @@ Status CheckQuota(const PrefixQuota& quota) {
 
 bool IsOverridden(const PrefixQuotas& all, const PrefixQuota& quota, std::string_view prefix) {
   const auto wildcards = std::ranges::count(quota.pattern, '*');
+  // No pattern can have fewer than 0 wildcards, so the first test only saves the search.
   return wildcards > 0 && std::ranges::any_of(all, [&](const PrefixQuota& other) {
            return other.Match(prefix) == prefix &&
                   std::ranges::count(other.pattern, '*') < wildcards;

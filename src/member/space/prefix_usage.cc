@@ -35,10 +35,12 @@ void Rank(PrefixUsage found, QuotaUsage* into) {
   }
 }
 
-// Returns the shortest prefix of `key` that rules out a match of `quota` for all keys under it, or
-// an empty string if there is none. REQUIRES: `quota` does not match `key`.
+// Returns a directory of `key` under which no key matches `quota`, so that the caller can skip it.
+// The directory has as many path components as the pattern, and is not always the shortest one that
+// would do. The result is empty if `key` has too few. REQUIRES: `quota` does not match `key`.
 std::string_view MismatchedDirectory(const PrefixQuota& quota, std::string_view key) {
-  // A key with enough directories fails to match because of those directories.
+  // A match depends only on those components, which all keys under the directory share. A pattern
+  // without a final slash reaches into one more component than it has slashes.
   auto directories =
       std::ranges::count(quota.pattern, '/') + (quota.pattern.ends_with('/') ? 0 : 1);
   size_t length = 0;
@@ -99,7 +101,9 @@ Subgroup SubgroupOf(const KeySchema& schema, std::string_view parent, std::strin
   if (resource.size() > parent.size()) {
     return {resource};
   }
-  // The directory of any other key below the root could contain resources. Groups must not overlap.
+  // A resource is one kind of object in the key schema, such as Kubernetes' pods, and the root is
+  // the directory of all resources. A key below the root that belongs to no resource is a group of
+  // its own. Its directory could also contain resources, and groups must not overlap.
   const bool beside_resources =
       resource.empty() && !schema.root().empty() && key.starts_with(schema.root());
   // The search starts behind the first byte, because the directory "/" would hold almost all keys.
@@ -126,10 +130,13 @@ SubgroupList ListSubgroups(const KeySchema& schema,
     const mvcc::Usage usage =
         group.is_key ? view.UsageOf({group.prefix, {}}) : view.UsageOfPrefix(group.prefix);
     out.groups.push_back({group, usage});
+    // A step that skips ahead can land in the middle of a group, whose start must then be looked
+    // up.
     const int64_t start = offset == group_end ? offset : view.ByteOffsetOf(group.prefix);
     out.skipped_bytes_max = std::max(out.skipped_bytes_max, start - group_end);
     group_end = start + usage.bytes();
     const auto steps_left = static_cast<int64_t>(count - std::min(count, out.groups.size()));
+    // The stride is rounded up, so that `count` steps are sure to reach the end.
     const int64_t stride =
         out.groups.size() < count / 2 ? 0 : (end - offset + steps_left) / (steps_left + 1);
     offset = std::max(group_end, offset + stride);

@@ -33,9 +33,10 @@ Buffer EncodeQuotaRequest(std::string_view mark, const QuotaTable& table) {
   return Buffer::Copy(request);
 }
 
-// An etcd member may put a client's Range request into the log, and that client could use one of
-// the marks to forge the quotas. Only Mainstay sets `proposer`, and it never proposes a client's
-// Range request.
+// Only Mainstay sets `proposer`, and it never proposes a client's Range request. etcd 3.7 does not
+// either, although its log format allows one. The test of `proposer` is thus a precaution: if
+// another program did log a client's Range request, that client could forge the quotas with one of
+// the marks.
 bool DecodeQuotaRequest(const DecodedEntry& entry, mvcc::RangeRequest* request) {
   return static_cast<RequestKind>(entry.kind) == kQuotaRequestKind && entry.header.proposer != 0 &&
          mvcc::DecodeRange(entry.request, request) &&
@@ -68,6 +69,7 @@ StatusOr<QuotaTable> DecodeQuotaTable(std::string_view text) {
   if (!json.ok() || table.version == 0 || table.quotas.size() > kQuotasMax) {
     return InvalidArgument("the quota table is malformed");
   }
+  // QuotaTable promises this order, whatever order the proposer has used.
   std::ranges::stable_sort(table.quotas, {}, &PrefixQuota::pattern);
   return table;
 }
@@ -94,6 +96,7 @@ std::optional<std::string> QuotaTableAfter(const DecodedEntry& entry, std::strin
     return std::nullopt;
   }
   const StatusOr<QuotaTable> next = DecodeQuotaTable(request.range_end);
+  // A missing or malformed table counts as version 0, so that any valid table can replace it.
   const uint64_t current = DecodeQuotaTable(stored).value_or(QuotaTable()).version;
   // An older table never replaces a newer one. A change must also raise the version: if two
   // operators edit version 5 at once, both propose version 6, and the second would undo the first.

@@ -14,16 +14,19 @@ namespace {
 constexpr int64_t kLimitToReserveRatio = 16;
 constexpr int64_t kReserveBytesMax = 512 << 20;
 // The leases may take this fraction of the limit, and so may the users and roles. They are accepted
-// even in a full store, so nothing else would keep them from crowding out the keys.
+// even in a full store, so nothing else would keep them from crowding out the keys. An eighth is a
+// round choice, and is called the side budget.
 constexpr int64_t kLimitToSideBudgetRatio = 8;
 // The memory of one lease with its timers. That is four times its size in the store, so leases need
-// a limit on their memory too. They may take a quarter of the index budget.
+// a limit on their memory too. They may take a quarter of the index budget. The rest stays for the
+// keys.
 constexpr int64_t kLeaseMemoryBytes = 160, kIndexBudgetToLeasesRatio = 4;
 
 // Returns why this member's flags forbid emergency compactions, or "" if they do not. A compaction
 // deletes the history of all members, so each member's flags count. A tiny quota asks for etcd's
-// behavior. A retention says that the operator relies on that history, so the default of
-// --emergency-compaction must not override it.
+// behavior, because tests use one to provoke the NOSPACE alarm. A negative quota means none, and is
+// no objection, because the disk or the memory can still fill. A retention says that the operator
+// relies on that history, so the default of --emergency-compaction must not override it.
 std::string_view ObjectionOf(const Options& options) {
   if (!options.emergency_compaction) {
     return "has --emergency-compaction=false";
@@ -121,9 +124,13 @@ void SpaceState::OnCompactionUseless(int64_t revision) {
 
 void SpaceState::AddDemand(SpaceDemand demand) {
   MutexLock lock(mu_);
+  // The writes wait for the same free space, so the largest demand covers the others.
   demand_.free_bytes = std::max(demand_.free_bytes, demand.free_bytes);
-  // Several parts of the reserve may ask. The one with the oldest write goes first, because the
-  // writes of another may still be within the retention, where no compaction can free them.
+  // The reserve is divided into parts, which get their space back when their writes are compacted.
+  // A part asks with `revision`, whose compaction gives back enough, and `revision_min`, the lowest
+  // one that gives back anything. Several parts may ask. The one with the oldest write goes first,
+  // because the writes of another may still be within the retention, where no compaction can free
+  // them.
   if (demand.revision > 0 &&
       (demand_.revision == 0 || demand.revision_min < demand_.revision_min)) {
     demand_.revision = demand.revision;

@@ -40,7 +40,8 @@ class SpaceState {
   // knows no reserve. For very small quotas, see Options::managed_quota_bytes_min.
   bool quota_raises_alarm() const { return !options_.manages_space() || !supported(); }
   Fill fill() const { return FillWith(quota_raises_alarm() ? -1 : options_.quota_bytes()); }
-  // Like fill(), but it always considers the quota.
+  // Like fill(), but it always considers the quota. It serves to report the usage, whereas fill()
+  // decides about writes.
   Fill fill_within_quota() const { return FillWith(options_.quota_bytes()); }
   // Returns the size of all key versions, leases, users and roles, whatever limits the store.
   int64_t store_bytes() const;

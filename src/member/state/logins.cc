@@ -12,6 +12,7 @@ namespace mainstay::member {
 namespace {
 
 constexpr std::string_view kLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+// As in etcd, a token may have this prefix, which HTTP clients put in the Authorization header.
 constexpr std::string_view kBearer = "Bearer ";
 
 std::string_view WithoutBearer(std::string_view token) {
@@ -22,6 +23,8 @@ std::string_view WithoutBearer(std::string_view token) {
 
 Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
   if (!credentials.token.has_value()) {
+    // A certificate names no auth revision, so it gets the current one. A request without
+    // credentials is no error here. The permission check rejects it if authentication is enabled.
     if (credentials.certificate.has_value()) {
       who->username = *credentials.certificate;
       who->auth_revision = users_.view()->revision;
@@ -35,7 +38,9 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
       who->username = std::move(claims->user);
       who->auth_revision = claims->revision;
       // Only the checks for keys look at the auth revision. Without this check, the token of a
-      // deleted user or of an old password would still work for all other requests.
+      // deleted user or of an old password would still work for all other requests. It is unknown
+      // when a missing user was deleted, so any token from before the current revision is then too
+      // old.
       const std::shared_ptr<const auth::View> view = users_.view();
       const auth::Account* const account = view->Find(who->username);
       const uint64_t valid_since = account != nullptr ? account->password_since : view->revision;
@@ -54,6 +59,7 @@ Error Logins::Identify(const Credentials& credentials, RequestInfo* who) {
 }
 
 bool Logins::MayKnowLater(std::string_view token) {
+  // A JWT is verified by its signature, so waiting cannot make it valid.
   if (options_.tokens != TokenKind::kSimple) {
     return false;
   }
@@ -67,7 +73,8 @@ ErrorOr<Logins::Login> Logins::Prepare(std::string_view user) {
     return Error::kAuthNotEnabled;
   }
   const auth::Account* const account = view->Find(user);
-  // An unknown user gets the same error as a wrong password.
+  // An unknown user gets the same error as a wrong password, so that the error does not reveal
+  // which names exist. The distinct error for a user without a password is etcd's.
   if (account == nullptr) {
     return Error::kAuthFailed;
   }
@@ -101,7 +108,8 @@ ErrorOr<std::string> Logins::HashPassword(std::string_view password) {
 }
 
 // A simple token has the form "<random letters>.<Raft index>". As in etcd, the index is one less
-// than the index of the login's Authenticate entry.
+// than the index of the login's Authenticate entry. An etcd member builds the token itself when it
+// applies that entry, and would reject one with another index.
 ErrorOr<std::string> Logins::TokenFor(const Login& login, const LoginResult& result) {
   switch (options_.tokens) {
     case TokenKind::kSimple:

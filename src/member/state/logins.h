@@ -63,6 +63,8 @@ class Logins {
   // A login in progress.
   struct Login {
     std::string user, password_hash;
+    // The auth revision at Prepare(). If it changes, the verified password may be outdated, so the
+    // RPC layer starts the login over.
     uint64_t auth_revision = 0;
     // The random part of the simple token. The whole token has the form "<letters>.<index>", where
     // <index> is a Raft index.

@@ -111,8 +111,8 @@ struct Options {
   uint64_t max_wals = 5;
   bool unsafe_no_fsync = false;
 
-  // The number of revisions that compaction removes between two pauses. Each pause lasts at least
-  // `compaction_sleep_interval`.
+  // The number of key versions that compaction removes between two pauses. etcd counts the versions
+  // that it scans instead. Each pause lasts at least `compaction_sleep_interval`.
   int64_t compaction_batch_limit = 1000;
   std::chrono::nanoseconds compaction_sleep_interval{0};
   AutoCompactionMode auto_compaction_mode = AutoCompactionMode::kOff;
@@ -175,7 +175,8 @@ struct Options {
   // A lower number would shorten a startup a little, but would write checkpoints more often.
   int64_t index_changes_min = 200'000;
 
-  // Returns the timeout of every proposal and every linearizable read, computed as in etcd.
+  // Returns the timeout of every proposal and every linearizable read, computed as in etcd. It
+  // allows five seconds for queues and disks, and two election timeouts for a leader change.
   std::chrono::nanoseconds request_timeout() const {
     return std::chrono::seconds(5) + 2 * election_timeout;
   }
