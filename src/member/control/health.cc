@@ -9,7 +9,8 @@ namespace mainstay::member {
 namespace {
 
 // A member counts as hung after a local stall of this many request timeouts. By then, its clients
-// have given up more than once.
+// have given up more than once. A lower value would restart members whose disks would have
+// recovered, and a higher one would leave a hung member in place for longer.
 constexpr int kHungRequestTimeouts = 3;
 
 // The following times are in election timeouts.
@@ -39,6 +40,7 @@ bool OnProbation(HealthHistory& history, const Readings& r, bool lasting) {
     history.lasting_stalls = 0;
   }
   if (lasting) {
+    // One stall lasts for many ticks. Counting each of them would make it its own recurrence.
     const bool continues = history.lasting_stall_at == r.time - r.heartbeat;
     history.lasting_stalls += continues ? 0 : 1;
     history.lasting_stall_at = r.time;
@@ -53,13 +55,18 @@ HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_li
   MS_CHECK(r.commit_age < r.lasting_stall);  // I2
   const Span timeout = r.election_timeout;
   const Span applier = r.applier_idle - (r.installing ? kInstallGrace * timeout : Span(0));
-  // While the log stands still, no write completes. The other delays let some requests through.
+  // While the member hears no leader or its commit index stands still, no write completes. The
+  // other delays let some requests through: commits are slow (`commit_age`), this member is far
+  // behind the leader (`commit_lag`), or only its proposals or its read index requests get lost.
   const Span log = std::max(r.leader_silence, r.commit_still);
   const Span replication =
       std::max({log, r.commit_age, r.commit_lag, r.proposals_wait, r.reads_wait});
 
   HealthVerdict verdict;
-  // The order is that of kStages. Replication gets enough time for an ordinary election.
+  // The order is that of kStages. A local stage is "idle" while it has work but uses no processor
+  // time, so a long delete is no stall. Its threshold is the time after which Raft would give up on
+  // a silent leader. A shorter one would send clients away at every slow sync. Replication gets
+  // half a timeout more, or every ordinary election would make all members suspect.
   verdict.stalls = {StallIfAtLeast(timeout, r.wal_idle),
                     StallIfAtLeast(timeout * 3 / 2, replication), StallIfAtLeast(timeout, applier),
                     StallIfAtLeast(timeout, r.watches_idle)};
@@ -68,18 +75,21 @@ HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_li
   verdict.hung =
       std::max({r.wal_idle, applier, r.watches_idle}) >= kHungRequestTimeouts * r.request_timeout;
   const Span longest = std::ranges::max(verdict.stalls);
-  // Having no leader is normal at startup, and says nothing about stalls to come.
+  // Having no leader is normal at startup, and says nothing about stalls to come. Without the two
+  // tests of `seen_leader`, a slow start would make the member wary and count toward a probation.
   if (longest > Span(0) && r.seen_leader) {
     history.wary_until = r.time + kWaryFor * timeout;
   }
   const bool on_probation = OnProbation(history, r, longest >= r.lasting_stall && r.seen_leader);
-  // This delay is too short to count as a stall. It is a warning only shortly after a stall, or
-  // while all links lose packets.
+  // This delay is too short to count as a stall, and healthy members see it under load. It is a
+  // warning only shortly after a stall, or while all links lose packets, because it is then
+  // probably the start of a stall.
   const Span short_delay = timeout / 2;
   const bool stall_is_likely =
       replication > short_delay && (r.time < history.wary_until || all_links_lossy);
   // Over lossy links the leader's commit index arrives late too, so the real lag is greater than
   // the measured one. A member that still hears its leader then treats the stall as a lasting one.
+  // A member that hears no leader may be in an ordinary election, which must not make it unready.
   const bool lags_on_lossy_links = verdict.stall(Stage::kReplication) > Span(0) &&
                                    r.leader_silence <= short_delay && all_links_lossy;
 

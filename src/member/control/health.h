@@ -11,7 +11,8 @@
 // Invariants  I1 No stall needs a new request in order to end. A stalled member sends requests
 //                away, so it would otherwise stay stalled forever.
 //             I2 Slow commits alone are never a lasting stall. They affect all members, which would
-//                all become unready together.
+//                all become unready together. Only a member whose links all lose packets may be
+//                degraded by them, because its own network is then the likely cause.
 //             I3 A member that is degraded or blocked has a stalled stage to name to the operator.
 // Sources     docs/internals/health.md, and decision D153.
 #pragma once
@@ -54,7 +55,9 @@ struct HealthHistory {
   Span lasting_stall_at = Span::min();  // The last tick of the last lasting stall.
 };
 
-// Returns the verdict for one tick, and updates `history`. `all_links_lossy` is from RateLinks().
+// Returns the verdict for one tick, and updates `history`. `all_links_lossy` is true if the link to
+// every peer is lossy. The member is then probably worse off than the others, whereas a single
+// lossy link may be the peer's fault.
 HealthVerdict JudgeHealth(HealthHistory& history, const Readings& readings, bool all_links_lossy);
 
 }  // namespace mainstay::member

@@ -69,7 +69,8 @@ bool Responds(const Readings& r, const PeerReading& peer) {
   return peer.voter && peer.silence <= r.election_timeout;
 }
 
-// A follower that lags would not catch up before Raft abandons a transfer.
+// Raft abandons a transfer after one election timeout, and takes no writes until then. A follower
+// that needs a snapshot, or half that time for one entry, would probably not catch up so soon.
 bool Lags(const Readings& r, const PeerReading& peer) {
   return peer.needs_snapshot || peer.lag > r.election_timeout / 2;
 }
@@ -79,7 +80,9 @@ bool CanTakeOver(const Readings& r, const PeerReading& peer) {
   return Responds(r, peer) && !Lags(r, peer) && !peer.fitness().unfit;
 }
 
-// Returns true if a member with `fitness` has a clean quorum and is not slow.
+// Returns true if a member with `fitness` has a clean quorum and is not slow. Its "delay" is its
+// longest recent wait for its WAL, applier, watches or processor. It is "slow" if that exceeds two
+// heartbeat intervals, which is more than the noise of the measurement.
 bool IsCleanAndFast(const Readings& r, const Fitness& fitness) {
   return fitness.clean_quorum && !IsSlow(r, fitness.delay);
 }
@@ -90,6 +93,7 @@ bool IsCleanAndFast(const Readings& r, const Fitness& fitness) {
 bool HasBetterFollower(const Readings& r, const Fitness& fitness) {
   return std::ranges::any_of(r.peers, [&](const PeerReading& peer) {
     const Fitness its = peer.fitness();
+    // The last report of a member that has died must not keep the others from campaigning on time.
     const bool is_up = peer.latest.recent && peer.active_since != kNever;
     const bool is_follower = peer.voter && is_up && peer.id != r.leader;
     const bool is_better =
@@ -101,9 +105,10 @@ bool HasBetterFollower(const Readings& r, const Fitness& fitness) {
 // Returns the best of the voters for which `eligible` returns true, or 0.
 template <class Predicate>
 MemberId BestOf(const Readings& r, Predicate eligible) {
-  // The lowest rank wins. What would make the handover fail or be useless comes first, and what
-  // would only make the new leader slower comes next. Ties go to the longest log, which has the
-  // least to catch up, and then to the oldest connection, as in etcd.
+  // The lowest rank wins. What would make the handover fail or be useless comes first: the follower
+  // is unfit, lags, would soon hand over to a better one, or may still have an earlier fault. A
+  // relay only makes the new leader slower, and comes next. Ties go to the longest log, which has
+  // the least to catch up, and then to the oldest connection, which is etcd's only criterion.
   const auto rank = [&r](const PeerReading& peer) {
     const Fitness its = peer.fitness();
     return std::tuple(its.unfit, Lags(r, peer), HasBetterFollower(r, its), its.recently_faulty,
@@ -150,12 +155,14 @@ MemberId ForStall(const Readings& r, Span stall) {
 // Applies if this member's disk is full, and chooses the follower with the most space.
 MemberId ForFullDisk(const Readings& r) {
   // A new leader waits, so that members whose disks fill together do not pass leadership around.
+  // Two election timeouts are a round choice. A longer wait would hold up the writes for longer.
   if (!r.disk_exhausted || r.led_for < 2 * r.election_timeout) {
     return {};
   }
   MemberId successor;
   int64_t limit = r.store_bytes + kSuccessorUnitsMin * r.disk_unit;
   for (const PeerReading& peer : r.peers) {
+    // An old report may show space that has been used since, or come from a member that is down.
     // If C has given up its store to make room for a snapshot, it reports the most space but cannot
     // lead. A would try again after each pause, and each attempt would hold up writes for an
     // election timeout.
@@ -177,6 +184,8 @@ bool LeaderFailsToDeliver(const Readings& r, const PeerReading& peer, Span stall
     return false;
   }
   const Fitness its = peer.fitness();
+  // The follower has none of the uncommitted entries, and has made no progress for a timeout. One
+  // that still makes progress is merely slow, and would be just as slow under another leader.
   const bool gets_no_entries = peer.match <= r.commit && peer.match_still >= r.election_timeout;
   // Without a clean quorum, the follower's own links may be at fault. That counts like a delay of
   // an election timeout, so the leader waits longer before it takes the blame.
@@ -223,7 +232,8 @@ bool HasUndeliveredSnapshot(const Readings& r) {
 }
 
 // Applies if nothing commits without that follower. The cluster has nothing to lose then, so any
-// member that might reach the follower is worth a try.
+// member that might reach the follower is worth a try. One that needs a relay itself probably
+// cannot reach it either.
 MemberId ForSnapshotThatCommitsAwait(const Readings& r) {
   const bool applies = r.commit_still > Span(0) && HasUndeliveredSnapshot(r);
   return BestOf(r, [&](const PeerReading& peer) {
@@ -246,6 +256,7 @@ MemberId ForUndeliveredSnapshot(const Readings& r) {
 // never happens if all disks are slow, or if the quorum needs this member. In both cases, another
 // leader would be no faster.
 MemberId ForSlowDisk(PlacementState& state, const Readings& r) {
+  // A tick in which no WAL write has ended says nothing about the disk, so it keeps the count.
   if (!r.wal_write) {
     return {};
   }
@@ -265,7 +276,8 @@ MemberId ForSlowDisk(PlacementState& state, const Readings& r) {
 // later.
 
 // Applies if this member's quorum loses packets, and a follower's does not. `writes_wait` is true
-// if an entry has long been uncommitted.
+// if an entry has long been uncommitted. `quorum_lossy` means that every quorum needs a lossy link,
+// and `quorum_unsteady` that it needs a lossy or an unsteady one.
 MemberId ForLoss(const PlacementState& state,
                  const Readings& r,
                  const LinkRating& links,
@@ -338,6 +350,7 @@ std::optional<Handover> DueHandover(PlacementState& state,
   const MemberId for_wal = OthersHaveQuorum(r) ? ForStall(r, wal_stall) : MemberId(0);
   // A hung disk can stall the applier as well as the WAL. That must not bypass the check above.
   const MemberId for_apply = wal_stall == Span(0) ? ForStall(r, ApplyStall(health)) : MemberId(0);
+  // A new leader inherits uncommitted entries, and is not to blame for their earlier wait.
   const bool writes_wait = std::min(r.commit_age, r.led_for) >= timeout;
   // Loss takes long to show on the quiet link between B and C, so they may only seem better. The
   // leader normally waits for that. If writes are stuck, it leaves at once, and abdicates because
@@ -345,7 +358,8 @@ std::optional<Handover> DueHandover(PlacementState& state,
   const bool loss_is_urgent = writes_wait && OthersHaveQuorum(r);
   // The most serious cause comes first. The minimum durations trade a quick response against a
   // needless election. They are short where writes have stopped or the rule has its own waiting
-  // time, and long where the cluster still works.
+  // time, and long where the cluster still works. Within these groups, the values are round
+  // choices.
   const std::array<Rule, PlacementState::kRules> rules{{
       {{kDiskStalled, for_wal}, tick, &state.stall_pause},
       {{kFullDisk, ForFullDisk(r)}, tick, &state.space_pause},
@@ -389,6 +403,8 @@ void Remember(PlacementState& state, const Readings& r, const Fitness& fitness) 
   state.fitness.recently_faulty = r.time < state.faulty_until;
   // The operator's consent to a condition ends when the condition does. If A was chosen while it
   // needed a relay, and that link heals and breaks again a week later, A hands over as usual.
+  // Likewise, the accepted round trip falls when the real one clearly does, and is set as soon as
+  // it is known.
   Fitness& chosen = state.chosen_with;
   chosen.clean_quorum |= fitness.clean_quorum;
   chosen.relayed &= fitness.relayed;
@@ -417,6 +433,7 @@ PlacementState::PlacementState(Span election_timeout)
 void PlacementState::OnToldToLead(LeaderChangeCause cause, Term term) {
   // etcd names no cause, so any transfer from it may be an operator's choice.
   if (cause == kRequested || cause == kUnknown) {
+    // The election that follows is in the next term. The consent must not cover later leaderships.
     chosen_term = term.Next();
     chosen_with = fitness;
   } else if (cause == kLossy || cause == kDistant) {
@@ -451,6 +468,8 @@ Placement PlaceLeader(PlacementState& state,
   Placement out{.repeats_abdication = has_just_left};
   // A delay lets a better member win the election, which saves a handover right after it. A leader
   // that has just held up clients goes last, even behind the members that delay by half a timeout.
+  // Half a timeout is half the range of Raft's randomized timeout. It makes a win unlikely, and
+  // costs little if no other member can win.
   if (has_just_left && HoldsUpClients(state.leaving)) {
     out.campaign_delay = r.election_timeout;
   } else if (has_just_left || fitness.unfit || HasBetterFollower(r, fitness)) {
@@ -474,7 +493,8 @@ Placement PlaceLeader(PlacementState& state,
     const auto successor = std::ranges::find(r.peers, out.handover->successor, &PeerReading::id);
     MS_CHECK(successor != r.peers.end() && successor->voter);  // I2
     state.campaign_late_until = r.time + kCampaignLateFor * r.election_timeout;
-    // For these causes, this member's reports will show when the problem is over. See kFaultyFor.
+    // For these causes, this member's reports will show when the problem is over, so it may then
+    // lead again at once. For the others, see kFaultyFor.
     const LeaderChangeCause cause = out.handover->cause;
     const bool shows_in_reports = cause == kFullDisk || cause == kDistant || cause == kRelayed;
     if (!shows_in_reports) {
@@ -484,6 +504,8 @@ Placement PlaceLeader(PlacementState& state,
   return out;
 }
 
+// A transfer to a member that is down would block writes until Raft abandons it. So the successor
+// must have responded to Raft lately, and must still be connected.
 MemberId BestSuccessor(const Readings& r) {
   return BestOf(r, [](const PeerReading& peer) {
     return peer.recently_active && peer.active_since != kNever;

@@ -62,7 +62,8 @@ struct LatestReport {
   std::optional<Report> report{};
   // True if `report` is at most a few election timeouts old. Only then does its free space count.
   bool recent = false;
-  // True if the member has opened a stream without Mainstay's headers. Silence never sets this field.
+  // True if the member has opened a stream without Mainstay's headers. Silence never sets this
+  // field, because a Mainstay member that is down is silent too.
   bool runs_etcd = false;
 };
 
