@@ -25,6 +25,7 @@ Status FillBallast(FileSystem& files, const Options& options, const std::string&
     return absl::OkStatus();
   }
   MS_RETURN_IF_ERROR(file->Preallocate(full));
+  // ListSizes() reports the space that a file occupies, whereas Size() reports only its length.
   MS_ASSIGN_OR_RETURN(const std::vector<FileSize> sizes, files.ListSizes(dir));
   if (std::ranges::any_of(sizes, [full](const FileSize& listed) {
         return listed.name == kBallastName && std::cmp_less(listed.bytes, full);
@@ -54,8 +55,9 @@ Status ShrinkBallast(FileSystem& files,
   MS_ASSIGN_OR_RETURN(const uint64_t size, file->Size());
   const auto unit = static_cast<uint64_t>(options.disk_unit());
   // The program that has filled the disk may take the freed space too. So each call frees at most
-  // two units. A running member leaves a quarter for its next startup, and a startup leaves at
-  // least half of what it finds for the one after it.
+  // two disk units, and a later call can free more. A running member leaves a quarter for its next
+  // startup, which cannot succeed without writing. A startup leaves at least half of what it finds,
+  // so that a crash loop does not use up the rest at once.
   const uint64_t kept =
       std::max(size - std::min(size, 2 * unit), at_startup ? size / 2 : kBallastUnits / 4 * unit);
   if (kept >= size) {

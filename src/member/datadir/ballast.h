@@ -16,7 +16,8 @@ namespace mainstay::member {
 
 inline constexpr char kBallastName[] = "ballast";
 
-// Returns the free space of the disk that holds `dir`, or kUnlimitedDisk if it is unknown.
+// Returns the free space of the disk that holds `dir`. If it is unknown, returns kUnlimitedDisk, so
+// that a file system that cannot report it does not count as full.
 int64_t FreeBytesOf(FileSystem& files, const std::string& dir);
 // Brings the ballast in `dir` to its full size. Returns the file system's error.
 Status FillBallast(FileSystem& files, const Options& options, const std::string& dir);

@@ -41,7 +41,10 @@ std::vector<membership::Member> InitialMembersOf(const RecoveredLog& log, const 
 // snapshot becomes the current store, and then the WAL's old entries are discarded. If only the
 // first step happened, this function performs the second. See docs/internals/on-disk-format.md.
 Status FinishInstall(const BootResult& out, RecoveredLog& log) {
-  // If the WAL already fits the store, it needs no restart, and its later entries must be kept.
+  // PredatesInstall() is true if the store is exactly as a snapshot left it, and the WAL has not
+  // committed that index. Any other mismatch is damage, which a restart of the WAL would hide. If
+  // the WAL already fits the store, it needs no restart. Its later entries must then be kept,
+  // because this member may have acknowledged them.
   if (!PredatesInstall(out.dir, out.applied, log.compacted.index, log.hard_state.commit) ||
       CheckLogFitsStore(log.compacted, log.entries, Index(0), out.applied).ok()) {
     return absl::OkStatus();
@@ -113,8 +116,8 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
   if (!last || !out.log_fault.ok()) {
     return absl::OkStatus();
   }
-  // Read the WAL's copy of the store's last applied entry, and compare the checksums. If the WAL
-  // cannot supply that entry any more, skip the check.
+  // Read the WAL's copy of the store's last applied entry, and compare the checksums. The WAL may
+  // rightly have dropped that entry, so a failed read proves nothing.
   const auto entries = log.log->Read(last->index, last->index.Next(), 0);
   if (!entries.ok() || Crc32c(entries->front().data.view()) == last->crc) {
     return absl::OkStatus();
@@ -148,8 +151,10 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
     MS_RETURN_IF_ERROR(boot.env.files.RemoveTree(index_checkpoint));
   }
   mvcc::Store::Options options = StoreOptionsOf(boot.options, boot.env.files, index_checkpoint);
-  // An entry whose data was not loaded counts as a possible compaction.
+  // An entry whose data was not loaded counts as a possible compaction. Otherwise a corrupt value
+  // that the replay is about to delete could get the whole store replaced.
   options.last_compaction_entry = std::max(LastCompactionEntry(log.entries), log.unloaded_to);
+  // The caller removes the store's marker next, so the verification must have finished by then.
   options.check_files_synchronously = out.dir.fault_may_have_passed;
   MS_ASSIGN_OR_RETURN(out.store, mvcc::Store::Open(*out.backend, options));
   return LoadNonKeyState(boot, log.identity.cluster, out);
@@ -178,6 +183,7 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
     // file identifies the old cluster's data, and the new member must not inherit that identity.
     MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, dir.member, {}));
   }
+  // Replace any old directory ID too. With it, the empty directory would keep the old one's place.
   MS_RETURN_IF_ERROR(WriteDirectoryId(boot.env.files, dir.member, NewDirectoryId(boot)));
   // The same flags always yield the same member ID and cluster ID. The random instance tells this
   // directory's files from those of an earlier directory of the same member.
@@ -192,8 +198,12 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
   // Treat the store as faulty if its applied index is lower than one that it reached earlier. The
   // store has then lost data, and replaying the WAL may not bring that data back. For example, data
-  // that was restored from a snapshot was never in the WAL. A store from a peer may be older than
-  // the one that it replaced, as long as the WAL continues from it.
+  // that was restored from a snapshot was never in the WAL. Two indexes show how far it has been:
+  // `installed`, at which it arrived from a peer, and `log.stored`, the WAL's record of a flush.
+  //
+  // That record may be about an earlier store. If a repair replaces a store at index 900 by a
+  // peer's at 800, the new one must not count as faulty too. So only `installed` counts, as long as
+  // the WAL has the entries that follow the store.
   const Index installed = out.dir.installed.value_or(raft::EntryId()).index;
   const bool log_continues = installed != Index(0) && log.compacted.index <= out.applied.index;
   if (const Index stored = log_continues ? installed : std::max(log.stored, installed);
@@ -219,12 +229,15 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
 StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage, BootResult& out) {
   const Options& options = boot.options;
   MS_ASSIGN_OR_RETURN(LogSalvage plan, PlanLogSalvage(boot.env.files, out.dir, *out.backend));
-  // Without a leader that can resend the lost entries, only the operator may give them up.
+  // Without a leader that can resend the lost entries, only the operator may give them up. A sole
+  // voter has no such leader, and --force-new-cluster is about to remove all that could be one.
   const bool no_peer_can_repair = !plan.has_other_voters || options.force_new_cluster;
   if (no_peer_can_repair && IsLiveCopy(boot.env.files, plan)) {
-    // The operator has gone back to a copy, and no other member can supply the later entries.
+    // The directory was copied while its member ran (live_copy.h), so its WAL merely ends early.
+    // The operator has chosen to go back to that copy, as kubeadm's rollback does.
     WarnOfLiveCopy(plan);
     MS_RETURN_IF_ERROR(RebuildLog(boot.env.files, options, plan));
+    // RebuildLog() has written log.incomplete in this case, which ApplyIncompleteMarker() must see.
     out.dir.log_incomplete = out.dir.log_incomplete || plan.has_other_voters;
     return RecoverLog(boot, out);
   }
@@ -323,15 +336,17 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
 Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
   FileSystem& files = boot.env.files;
   const std::shared_ptr<const membership::View> view = out.cluster->view();
+  // A member publishes its client URLs before it serves clients, and a restore clears them.
   const bool served = std::ranges::any_of(
       view->members, [](const auto& member) { return !member.second.client_urls.empty(); });
   const auto stored = ReadLineage(files, out.dir.member);
   if (stored.ok() && stored->has_value()) {
     out.lineage = **stored;
     // `unused` says that this restored member has not served yet. It is stale if a crash came after
-    // the store was flushed but before the file was rewritten. The members that have served then
-    // vouch for the others, so `first_peers` is empty. An election alone must not clear the flag,
-    // because nothing else would detect a peer that was not restored.
+    // the store was flushed but before the file was rewritten. Peers that have seen this member
+    // serve would then refuse it. `first_peers` lists the peers that are trusted until the member
+    // list shows who has served. It shows that already, so the set is empty. An election alone must
+    // not clear the flag, because nothing else would detect a peer that was not restored.
     if (out.lineage.unused && served) {
       out.lineage.unused = false;
       out.lineage.first_peers.emplace();
@@ -353,6 +368,8 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
         .Error(Message(stored.status()));
   }
   const bool has_run = elected || served;
+  // Revision 1 is that of an empty store. A new or joining member has no members or no data yet,
+  // and must not be recorded as restored.
   const bool has_data = !view->members.empty() && out.store->revision() != 1;
   if (has_run || !has_data) {
     return absl::OkStatus();
@@ -431,12 +448,14 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   }
   // A member that was just restored alone has nobody to remove. Forcing it would clear `unused`,
   // and the member would then skip the checks that keep a restore from splitting a running cluster.
+  // A new directory has no cluster to leave.
   const bool restored_alone = out.lineage.unused && out.cluster->view()->members.size() == 1;
   if (options.force_new_cluster && !out.dir.is_new && !restored_alone) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
     MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {
+    // Its peers refuse a removed member, so it could only serve ever older data.
     return RemovedFromCluster();
   }
   AdoptLog(std::move(log), out);
@@ -446,7 +465,8 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
 // Fails if the data directory was copied from another member, because two processes would then
 // share one member ID. The directory counts as a copy if --name and the peer URLs in
 // --initial-cluster match a member other than the directory's owner. A new --name alone is allowed,
-// since a member may be renamed.
+// since a member may be renamed. So is --force-new-cluster on a copy, because the member then
+// leaves the original's cluster.
 Status CheckNotCloned(const BootContext& boot, const BootResult& out) {
   const Options& options = boot.options;
   if (options.force_new_cluster || out.dir.is_new) {
@@ -527,6 +547,7 @@ Status ApplyIncompleteMarker(const BootContext& boot, BootResult& out) {
 // Fills `out.expected_peers`. Peers begin to dial before the applier has replayed the WAL, so the
 // store's own member list may be empty or out of date when they do.
 Status FindExpectedPeers(const BootContext& boot, BootResult& out) {
+  // A joining member has no entries yet, and knows only the list that the cluster gave it.
   if (boot.options.join) {
     out.expected_peers = boot.options.join->members;
     return absl::OkStatus();
@@ -555,6 +576,7 @@ StatusOr<RecoveredLog> OpenLogWithoutStore(const std::string& dir, const LogOpen
       !absl::IsDataLoss(whole.status())) {
     return whole;
   }
+  // The highest index reads only the end of the WAL, which yields the commit index.
   MS_ASSIGN_OR_RETURN(RecoveredLog end, open_log(dir, std::nullopt, {Term(0), Index(UINT64_MAX)}));
   end.log.reset();
   return open_log(dir, std::nullopt, {Term(0), end.hard_state.commit});
@@ -585,6 +607,7 @@ Status ResetStore(const Environment& env, const std::string& member_dir) {
 // the directory only if both are damaged. After a failed system call, a later startup may find one
 // of the two intact, and then repairs the other.
 Status BothUnusable(const Options& options, const Status& store, const Status& log) {
+  // A Cause other than kNone means that a system call failed, so the file's content may be intact.
   const Cause cause =
       CauseOf(IsTransientDiskError(log) || CauseOf(store) == Cause::kNone ? log : store);
   const std::string errors = fmt::format("{}; {}", Message(store), Message(log));
@@ -613,9 +636,12 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
   const Status members = LoadMembersCopy(env.files, out.dir.member, out.cluster.get());
+  // The file may be readable at the next start. The advice below would give up data too early.
   if (IsTransientDiskError(members)) {
     return members;
   }
+  // Only a peer can supply a store. Without one, or if --force-new-cluster is to remove them all,
+  // the member would wait forever.
   const bool knows_a_peer = members.ok() && out.cluster->view()->members.size() >= 2;
   if (options.force_new_cluster || !knows_a_peer) {
     if (CauseOf(out.store_fault) == Cause::kAccessDenied) {
@@ -656,6 +682,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   out.users = std::make_unique<auth::Store>();
   MS_ASSIGN_OR_RETURN(out.lessor, LoadLessor(*out.backend, options, env.metrics));
   out.alarms = std::make_unique<Alarms>(env.metrics);
+  // The placeholder says nothing about a restore, and `elected` keeps one from being inferred.
   MS_RETURN_IF_ERROR(LoadLineage(boot, /*elected=*/true, out));
   AdoptLog(std::move(log), out);
   MS_LOG(kError, "the store is faulty: this member rejects clients until the store is replaced")
@@ -672,6 +699,7 @@ StatusOr<BootResult> AttemptBoot(const BootContext& boot) {
   out.store_fault = out.dir.fault_may_have_passed ? Status() : out.dir.fault;
   if (out.store_fault.ok()) {
     const Status status = BootFromStore(boot, out);
+    // ResourceExhausted has other causes too, so the advice is given only if the disk is full.
     if (absl::IsResourceExhausted(status) && !CheckFreeSpace(boot.env.files, out.dir.member).ok()) {
       return Annotate(absl::StatusCode::kResourceExhausted, status, "",
                       fmt::format("; the disk is full: free some space outside {} or enlarge the "

@@ -89,6 +89,8 @@ bool IsStoreName(std::string_view name) {
                                                     ToInteger<unsigned>(parts[2]).value_or(0)));
 }
 
+// Parses a number of store.current. A number that ends the text is refused, because the file may
+// have been cut off in the middle of it.
 std::optional<uint64_t> ConsumeNumber(std::string_view* text) {
   uint64_t out = 0;
   const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), out);
@@ -127,9 +129,10 @@ std::string NameOfStore(const std::string& store_dir) {
   return name;
 }
 
-// Returns true if the next startup would use `store_dir`. The result comes from the disk, so it does
-// not depend on the caller's own record of the current store. If store.current is damaged, no store
-// is current.
+// Returns true if the next startup would use `store_dir`. The result comes from the disk, so it
+// does not depend on the caller's own record of the current store. If store.current is damaged,
+// startup uses no store (see FindStore()), so none is current. Any other failed read is an error,
+// because the file may name `store_dir`.
 StatusOr<bool> IsCurrentStore(FileSystem& files, const std::string& store_dir) {
   DataDir dir;
   dir.member = store_dir.substr(0, store_dir.size() - NameOfStore(store_dir).size() - 1);
@@ -203,6 +206,7 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
 // Deletes all stores except the current store and the store that is marked as faulty. Pass
 // `confirmed` as true once the current store is known to match the WAL. Until then, stores that
 // were once in use (those with a member.id file) are also kept, because the operator may need them.
+// So is a store for which that cannot be determined.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
   MS_CHECK(dir.lock != nullptr);  // Another process could be building one of the stores.
   const FaultyStore kept = ReadFaultyStore(files, dir.member);
@@ -213,7 +217,7 @@ Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed)
     const bool is_unused_store = IsStoreName(name) && path != dir.store && name != kept.name;
     if (is_unused_store &&
         (confirmed || !CheckExists(files, path + kMemberIdFile).value_or(true))) {
-      MS_RETURN_IF_ERROR(CheckStoreIsRetired(files, path));
+      MS_RETURN_IF_ERROR(CheckStoreIsRetired(files, path));  // I2
       // If the current store is missing, this one may hold the only copy of the data.
       if (!HasFile(names, dir.store)) {
         return FailedPrecondition(path + " was not deleted, because " + dir.store + " is missing");
@@ -245,6 +249,8 @@ Status RemoveLeftovers(FileSystem& files, const DataDir& dir) {
     MS_LOG(kWarn, "failed to empty the spool directory; a snapshot from etcd may not fit")
         .Error(Message(removed));
   }
+  // Without a current store, any other one may be needed, and the member must still start in order
+  // to be repaired.
   return dir.has_store ? RemoveUnusedStores(files, dir, /*confirmed=*/false) : absl::OkStatus();
 }
 
@@ -268,6 +274,7 @@ Status LockLog(FileSystem& files, DataDir* dir) {
   return absl::OkStatus();
 }
 
+// Makes a read-only volume or a wrong owner fail the startup, and not some later write.
 Status TestWritable(FileSystem& files, const std::string& dir) {
   const std::string probe = dir + "/.touch";
   MS_RETURN_IF_ERROR(files.Open(probe, OpenMode::kCreateOrOpen).status());
@@ -336,6 +343,8 @@ Status FindStore(FileSystem& files, DataDir* dir) {
     dir->fault_kind = faulty.fault.kind;
     dir->fault_may_have_passed = !faulty.diverged();
   }
+  // The store's copy of member.id reveals a store from another directory. It also stands in for a
+  // lost member/member.id, so that the WAL can still be checked.
   MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> owner, ReadMemberId(files, dir->store));
   if (owner) {
     MS_RETURN_IF_ERROR(CheckFormat(files, dir->store));
@@ -371,12 +380,14 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
         root +
         " is being handed back to etcd; run `mainstayutl export --in-place` again to finish that");
   }
+  // That machine was no member, and must not become one because its directory looks new.
   if (HasFile(top, "proxy")) {
     return FailedPrecondition(
         "data directory " + root +
         " holds a proxy of etcd v2, which is not supported; move it aside or point --data-dir "
         "elsewhere");
   }
+  // The lock file belongs in member/. A new member would otherwise be created inside the real one.
   if (HasFile(top, kLockFile)) {
     return FailedPrecondition(root +
                               " is the `member` subdirectory of a data directory; point "
@@ -392,7 +403,8 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
     is_ours = is_ours || HasFile(names, trace);
   }
   // Installers create etcd's directories in advance, and operators empty them to reset a member. An
-  // empty member/snap without a WAL is therefore no data of etcd.
+  // empty member/snap without a WAL is therefore no data of etcd. Beside Mainstay's own files,
+  // `snap` is the file that KeepEtcdOut() wrote.
   const bool has_snap_dir = HasFile(names, kSnapDir) && !is_ours;
   dir.made_by_etcd =
       has_snap_dir && (dir.has_log || !IsEmptyDirectory(files, dir.member + kSnapDir));
@@ -440,6 +452,7 @@ StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options) {
       }
     }
   }
+  // The lock comes first, or this would delete the temporary files of another member's WAL.
   MS_RETURN_IF_ERROR(LockLog(files, &dir));
   MS_RETURN_IF_ERROR(RemoveLeftovers(files, dir));
   // Startup writes files. On a full disk it takes that space from the ballast, because the member
@@ -501,6 +514,9 @@ Status MarkStoreFaulty(FileSystem& files,
     // them intact, and use the diverged store again.
     return files.SyncDir(member_dir);
   }
+  // The text is cut to the limit of ReadFaultyStore(), which would ignore a longer file. The marker
+  // is written before the store that it named is deleted, so that a failed deletion cannot leave
+  // the newly faulty store unmarked.
   MS_RETURN_IF_ERROR(WriteFileAtomically(
       files, member_dir + kFaultyFile,
       name + " " + EncodeStoreFault(fault).substr(0, kCurrentBytesMax - name.size() - 1)));
@@ -524,7 +540,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      ShrinkGoal goal) {
   const std::string name = ReadFaultyStore(files, member_dir).name;
   const std::string dir = member_dir + "/" + name;
-  // The caller spares a faulty store that the member still uses.
+  // The caller spares a faulty store that the member still uses, whose reads would otherwise fail.
   if (name.empty() || dir == spared_dir) {
     return 0;
   }
@@ -535,6 +551,7 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
   std::erase_if(*segments, [](const FileSize& file) {
     return file.bytes == 0 || !backend::ValueLogSegment::ParseName(file.name);
   });
+  // The names are addresses, so the newest records stay available for analysis the longest.
   std::ranges::sort(*segments, {}, &FileSize::name);
   uint64_t kept = 0;
   for (const FileSize& segment : *segments) {
@@ -617,7 +634,8 @@ StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_d
     // Skip names that are already in use. If building the new store fails, the caller deletes the
     // returned directory, so the directory must not belong to an existing store.
     MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
-    // The current store's name is in use even if its directory is missing.
+    // The names in store.current and store.faulty are in use even if their directories are missing.
+    // A half-built store would otherwise count as the current one, or a good one as faulty.
     if (!exists && name != faulty.name && !IsCurrentStore(files, path).value_or(false)) {
       return path;
     }
@@ -631,6 +649,7 @@ Status SetCurrentStore(FileSystem& files,
   const std::string name = NameOfStore(store_dir);
   MS_CHECK_EQ(store_dir, member_dir + "/" + name);
   MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, store_dir));
+  // The next startup would find no usable store, and the caller is about to give up the old one.
   if (!exists || name == ReadFaultyStore(files, member_dir).name) {
     return FailedPrecondition(store_dir + " cannot become the current store, because it is " +
                               (exists ? "marked as faulty" : "missing"));

@@ -22,17 +22,18 @@
 //     takeover.part/          an unfinished takeover of etcd's data
 //
 // Invariants  I1 A data directory counts as new only if its directories could be listed and contain
-//                none of a member's files. The first startup creates the WAL before any other such
-//                file. Otherwise an unmounted or unreadable directory would start an empty member,
-//                which would look like total data loss.
+//                no WAL segment, store or other trace of a member. Otherwise an unmounted or
+//                unreadable directory would start an empty member, which would look like total data
+//                loss. The first startup creates the WAL before the other traces, so that a crash
+//                in between does not look like a lost WAL.
 //             I2 The current store is never deleted. Each deletion reads store.current again, so a
 //                caller with an outdated idea of the current store cannot destroy it.
 //             I3 A store that has diverged stays marked until it is replaced. Its files are intact,
 //                so startup would otherwise use it again.
 // Errors      FailedPrecondition carries a message for the operator. It is returned for an etcd
 //             directory, an unfinished restore, a WAL without its data directory, another member's
-//             store, or a newer format. Unavailable means that another process has locked the
-//             directory. Internal means that the directory cannot be accessed.
+//             store, or an unsupported format. Unavailable means that another process has locked
+//             the directory. Internal means that the directory cannot be accessed.
 // Threads     All functions run on the caller's thread and do disk I/O.
 #pragma once
 
@@ -122,7 +123,7 @@ bool HasMember(FileSystem& files, const Options& options);
 // that the directory is writable. Creates the subdirectories of a new data directory with mode
 // 0700.
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options);
-// Writes any missing or outdated copies of member.id, and deletes old stores that a snapshot has
+// Writes any missing or damaged copies of member.id, and deletes old stores that a snapshot has
 // replaced. Call this function only after checking that the current store matches the WAL. Until
 // that check has passed, an old store may still be needed.
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity);

@@ -43,6 +43,7 @@ class WalLog : public DurableLog {
     StatusOr<std::vector<raft::Entry>> entries = writer_->Read(from, to, bytes_max);
     // Retry once, because a disk read can transiently return wrong bytes. Wrong bytes usually cause
     // DataLoss. They cause NotFound if they are zeros, because zeros look like the end of the WAL.
+    // Without the retry, one bad read would pass for a damaged WAL.
     if (absl::IsDataLoss(entries.status()) || absl::IsNotFound(entries.status())) {
       return writer_->Read(from, to, bytes_max);
     }
@@ -119,9 +120,12 @@ wal::LogOptions WalOptions(const Options& options) {
   wal::LogOptions out;
   out.segment_bytes = options.wal_segment_bytes;
   out.unsafe_no_fsync = options.unsafe_no_fsync;
+  // Compression saves disk space and bandwidth. etcd cannot read such entries, but it gets this WAL
+  // only through `mainstayutl export`, which writes them uncompressed.
   out.compress_entries = true;
   // More unapplied data than this stays on disk and is replayed in pieces, so that a long WAL
-  // cannot exhaust the memory at startup.
+  // cannot exhaust the memory at startup. Half a segment is a round choice. A lower limit would
+  // make more startups read their entries twice.
   out.loaded_bytes_max = options.wal_segment_bytes / 2;
   out.segments_kept = options.max_wals;
   // The sync marks are outside the WAL directory, so that they can reveal its loss (decision D26).
@@ -205,6 +209,7 @@ LogOpener WalOpener(const Options& options,
       MS_RETURN_IF_ERROR(found.ForEachEntry(load, out.unloaded_to));
     }
     out.entries = std::move(found.entries);
+    // As in etcd, --max-wals=0 means that there is no limit.
     out.has_surplus_segments =
         wal_options.segments_kept != 0 && found.writer->segment_count() > wal_options.segments_kept;
     out.log = std::make_unique<WalLog>(std::move(found.writer), env, syncs);

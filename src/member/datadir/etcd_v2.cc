@@ -30,7 +30,8 @@ constexpr char kV2RaftAttributes[] = "/raftAttributes";
 // key does not count as client data.
 constexpr char kV2AuthEnabled[] = "/2/enabled";
 // The largest v2 store that is parsed. A limit is needed because parsed JSON can take twelve times
-// as much memory as its text.
+// as much memory as its text. The members need only kilobytes, so only the keys of v2 clients can
+// reach it.
 constexpr size_t kV2StoreBytesMax = 16 << 20;
 
 // Field numbers of etcdserverpb.Request, the protobuf message of a v2 request. The message is
@@ -102,6 +103,7 @@ std::optional<MemberId> IdInV2Path(std::string_view path,
   path.remove_suffix(suffix.size());
   path.remove_prefix(std::min(path.size(), directory.size() + 1));
   const uint64_t id = ToInteger<uint64_t>(path, 16).value_or(0);
+  // No member has the ID 0, which stands for no member in Raft.
   return id != 0 ? std::optional(MemberId(id)) : std::nullopt;
 }
 
@@ -186,6 +188,7 @@ std::string EncodeV2Store(const membership::View& cluster) {
   JsonWriter out = JsonObject(JsonEscapes::kMarshal);
   AddV2Directory(out, "/", [&] {
     AddV2Directory(out, "/0", [&] { AddV2Cluster(out, cluster); });
+    // etcd's v2 store always has this directory, which holds the keys of v2 clients.
     AddV2Directory(out, "/1", [] {});
   });
   // Omit the statistics and the event history that etcd's own JSON has. etcd does not need them: it
@@ -203,6 +206,7 @@ StatusOr<membership::View> DecodeV2Store(std::string_view json,
   const Json store(json);
   std::map<std::string, std::string> keys;
   CollectV2Keys(store["Root"], "", &keys);
+  // A valid store lists at least one member. An empty result would replace the real membership.
   if (!store.ok() || keys.empty()) {
     return DataLoss("the snapshot's v2 store is malformed");
   }
@@ -215,7 +219,8 @@ StatusOr<membership::View> DecodeV2Store(std::string_view json,
   }
   for (const auto& [id, member] : view.members) {
     // `id` is set only by the key raftAttributes. A member without that key would have no peer
-    // URLs.
+    // URLs. A member that is also listed as removed would count toward the quorum, but be refused
+    // by its peers.
     if (member.id != id || view.removed.contains(id)) {
       return DataLoss(
           fmt::format("the snapshot's v2 store contradicts itself about member {:x}", id.value()));
@@ -244,6 +249,8 @@ V2Request ReadV2Request(std::string_view data) {
     }
     numbers[r.field()] = r.varint();
     texts[r.field()] = r.bytes();
+    // A DELETE with a previous value or index may have failed. If it counted as a removal, a
+    // takeover could overlook a v2 key that still exists, and lose it without a warning.
     conditional =
         conditional || !texts[kV2PrevValueField].empty() || numbers[kV2PrevIndexField] != 0;
   }
@@ -286,6 +293,7 @@ bool DecodeAnyEntry(std::string_view data, DecodedEntry* out) {
     return false;
   }
   const bool decoded = DecodeEntry(v2.translation.view(), out);
+  // If DecodeEntry() has re-encoded the entry, `out` owns that copy and points into it already.
   if (out->rewritten.empty()) {
     // `out->request` points into the translated entry, so let `out` own that buffer.
     out->rewritten = std::move(v2.translation);

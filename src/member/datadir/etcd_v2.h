@@ -1,6 +1,7 @@
-// Supports the remnants of the v2 API that etcd 3.5 and 3.6 still use internally. Each of their
-// Raft snapshots contains the "v2 store", a JSON tree with the members and the cluster version.
-// etcd 3.5 also writes member attributes and the cluster version to the Raft log as v2 requests.
+// Supports the remnants of the v2 API that etcd still uses internally. Each of its Raft snapshots
+// contains the "v2 store", a JSON tree with the members and the cluster version. Even etcd 3.7
+// writes it, for the sake of older versions. etcd 3.5 also writes member attributes and the cluster
+// version to the Raft log as v2 requests.
 //
 // Threads     All functions are thread-safe.
 // Sources     etcd 3.5, server/etcdserver/apply_v2.go and

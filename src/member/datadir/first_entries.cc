@@ -34,7 +34,8 @@ raft::Entry ConfEntry(raft::EntryId at,
 enum class VotingStatus : uint8_t { kVoter, kLearner, kRemoved };
 
 // Returns the status of every member after the configuration changes in `entries` are applied to
-// `members`.
+// `members`. The store has not applied these entries yet. A member that only they add would
+// otherwise survive --force-new-cluster, and the new cluster would need its vote.
 StatusOr<std::map<MemberId, VotingStatus>> StatusesAfter(const membership::View& members,
                                                          const std::vector<raft::Entry>& entries) {
   std::map<MemberId, VotingStatus> out;
@@ -81,6 +82,7 @@ std::string OwnContext(MemberId self, bool is_learner, const Options& options) {
 
 StatusOr<NewMember> NewMemberFrom(const Options& options) {
   NewMember out;
+  // The cluster has assigned the IDs of a member that joins, and the leader sends it the entries.
   if (options.join) {
     out.ids = {options.join->self, options.join->id};
     return out;
@@ -127,6 +129,7 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_me
 
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
   MS_CHECK(!entries.empty());
+  // The entries count as committed, because no election is possible before they name the voters.
   log.hard_state = {Term(1), raft::kNoMember, entries.back().index};
   MS_RETURN_IF_ERROR(log.log->Append(entries, log.hard_state));
   MS_RETURN_IF_ERROR(log.log->Sync());
@@ -163,7 +166,8 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
   }
   // Increment the term before writing the new entries. The other members may still be running, and
   // may have different entries at the same indexes in the current term. Raft requires entries with
-  // the same index and term to be identical.
+  // the same index and term to be identical. The vote keeps this member from helping another one to
+  // become the leader of that term.
   log.hard_state.term = log.hard_state.term.Next();
   log.hard_state.vote = log.identity.member;
   for (size_t i = 0; i < entries.size(); ++i) {
@@ -197,6 +201,8 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
 std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit) {
   std::vector<MemberId> out;
   for (const raft::Entry& entry : entries) {
+    // WriteLastMember() commits its removals as it writes them, so an uncommitted one is not its
+    // own.
     if (entry.type != raft::EntryType::kConfChange || entry.index > commit) {
       continue;
     }

@@ -30,6 +30,7 @@ struct NewMember {
 StatusOr<NewMember> NewMemberFrom(const Options& options);
 
 // Returns this member's peer URLs in --initial-cluster, or none if they are missing or the default.
+// Every member without peer flags has the default URL, so it identifies none.
 std::vector<std::string> PeerUrlsInFlags(const Options& options);
 
 // Returns the entries that bootstrap a cluster. As in etcd, there is one configuration change in
@@ -38,13 +39,16 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_me
 // Appends the result of FirstEntries() to the WAL as committed entries, and syncs.
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
-// Implements --force-new-cluster. Commits all entries of `log`, because the leader may have
-// acknowledged them. Then appends committed configuration changes that remove all other members and
-// make this member a voter. `members` is the membership in the store.
+// Implements --force-new-cluster. Commits all entries of `log`, because the old leader may have
+// committed them and replied to their clients without this member learning of it. Then appends
+// committed configuration changes that remove all other members and make this member a voter.
+// `members` is the membership in the store.
 Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log);
 
 // Returns the members that --force-new-cluster removed. It finds them by scanning `entries`, up to
-// index `commit`, for the removals that WriteLastMember() wrote.
+// index `commit`, for the removals that WriteLastMember() wrote. They must be refused even before
+// those removals are applied, because they may have a leader that would overwrite this member's
+// log.
 std::vector<MemberId> ForcedOut(const std::vector<raft::Entry>& entries, Index commit);
 
 // Returns the members that `entries` add or give new peer URLs, in the order of the entries.

@@ -13,7 +13,8 @@
 namespace mainstay::member {
 namespace {
 
-// How long to retry a DNS lookup. A member may start before its name is registered.
+// How long to retry a DNS lookup. A member may start before its name is registered. A longer time
+// would delay the error for a misspelled name.
 constexpr std::chrono::nanoseconds kResolveTimeout = std::chrono::seconds(30);
 
 // Formats `urls` in the way that Go's %q prints a list: ["a" "b"].
@@ -69,6 +70,7 @@ std::vector<std::string> Without(std::vector<std::string> urls,
   return urls;
 }
 
+// A member finds its own peer URLs, and thus its ID, by its name.
 Status CheckHasMember(const std::string& name, const UrlsByName& cluster) {
   return cluster.contains(name)
              ? absl::OkStatus()
@@ -168,6 +170,8 @@ Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameS
   MS_ASSIGN_OR_RETURN(const auto left, ResolveAll(a, names));
   MS_ASSIGN_OR_RETURN(const auto right, ResolveAll(b, names));
   for (size_t i = 0; i < left.size(); ++i) {
+    // Both directions are needed. Two URLs on one side may match the same URL on the other, and so
+    // leave another one there unmatched.
     if (!SharesAddress(left[i], right) || !SharesAddress(right[i], left)) {
       return InvalidArgument(
           fmt::format("resolved urls: \"{}\" != \"{}\"", left[i][0], right[i][0]));

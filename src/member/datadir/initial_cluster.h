@@ -32,11 +32,14 @@ Status CheckNewCluster(const std::string& name,
                        const UrlsByName& cluster,
                        NameService& names);
 // Checks the flags with which a new member joins a running cluster. `cluster` (from
-// --initial-cluster) must list this member's `name`, and no URL may appear twice.
+// --initial-cluster) must list this member's `name`, and no URL may appear twice. As in etcd, the
+// advertised URLs are not checked here, because `member add` has already told the cluster where
+// this member is.
 Status CheckJoinedCluster(const std::string& name, const UrlsByName& cluster);
 
 // Returns OK if the lists are equally long and each URL shares an address with a URL of the other
-// list. Otherwise returns an error that describes the difference.
+// list. Otherwise returns an error that describes the difference. One shared address is enough, so
+// that a name with an IPv4 and an IPv6 address matches either.
 Status CompareUrls(std::vector<std::string> a, std::vector<std::string> b, NameService& names);
 
 }  // namespace mainstay::member

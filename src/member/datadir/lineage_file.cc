@@ -77,6 +77,7 @@ StatusOr<std::optional<StoredLineage>> ReadLineage(FileSystem& files,
   const Json json(*text);
   const bool unused = json["unused"].Bool();
   std::optional<std::set<MemberId>> first_peers;
+  // An empty set differs from none, which stands for a member that was not restored or is unused.
   if (json["first_peers"].exists()) {
     first_peers.emplace();
     for (const Json& peer : json["first_peers"].Items()) {

@@ -60,7 +60,8 @@ uint64_t LineageIdOfEntry(std::string_view entry);
 // peers.
 std::string LineageToJson(const Lineage& lineage);
 // Parses the result of LineageToJson(), ignoring unknown fields. Returns nullopt if `json` is
-// malformed.
+// malformed. A later version may add fields or kinds of start, and must still be accepted as a
+// peer.
 std::optional<Lineage> LineageFromJson(const Json& json);
 
 // Reads the lineage file. Returns nullopt if the file is absent, and an error if it cannot be read.

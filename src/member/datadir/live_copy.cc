@@ -22,7 +22,7 @@ std::optional<bool> IsOriginalDir(FileSystem& files, const std::string& member_d
 }
 
 // Returns true if the WAL has no damage when the sync mark is left aside, and no gap after the
-// store.
+// store. Copying explains only a missing end. Any other defect is real damage, even in a copy.
 bool IsLogIntactByItself(FileSystem& files, const LogSalvage& plan) {
   const Index applied = plan.kept.snapshot.index;
   const StatusOr<wal::Salvaged> log = wal::Salvage(files, plan.wal_dir, applied, {});
@@ -48,6 +48,8 @@ bool IsUnwrittenAtMark(FileSystem& files, const LogSalvage& plan) {
 
 void RecordFingerprint(FileSystem& files, const std::string& member_dir) {
   const std::string actual = files.Fingerprint(member_dir + kMemberIdFile);
+  // An unchanged fingerprint needs no write. A copy does get a new one, because the member now runs
+  // in it, and a later loss of WAL records there must not be excused as the effect of copying.
   if (actual.empty() || IsOriginalDir(files, member_dir).value_or(false)) {
     return;
   }
@@ -63,7 +65,8 @@ bool MayBeLiveCopy(FileSystem& files, const std::string& member_dir, const LogSa
 }
 
 // An unknown fingerprint counts as the original here. Otherwise a member whose disk has lost
-// acknowledged writes would start without them, and nobody would have decided that.
+// acknowledged writes would start without them, and nobody would have decided that. A copy without
+// damage needs no special treatment, and its WAL must not be rebuilt.
 bool IsLiveCopy(FileSystem& files, const LogSalvage& plan) {
   return !plan.damage.empty() && !IsOriginalDir(files, plan.member_dir).value_or(true) &&
          IsUnwrittenAtMark(files, plan) && IsLogIntactByItself(files, plan);

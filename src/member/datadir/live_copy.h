@@ -4,7 +4,7 @@
 // The files of a live copy are from different moments, so its sync mark can lie beyond the end of
 // its WAL. In the original directory, the same bytes would mean that the disk has lost acknowledged
 // writes. To tell the two apart, a member records the fingerprint of member.id, which changes
-// when the directory is copied.
+// when the directory is copied. The fingerprint is the file's creation time or inode number.
 //
 // Threads     The functions block while they read the WAL.
 // Sources     Decision D141.

@@ -55,6 +55,8 @@ StatusOr<std::shared_ptr<const membership::View>> LastKnownMembers(FileSystem& f
                                                                    const DataDir& dir,
                                                                    const backend::Backend& store) {
   membership::Cluster copy(membership::Cluster::Options{});
+  // The copy is rewritten soon after each membership change, whereas the store on disk is as old as
+  // its last flush. An empty copy says nothing, because every cluster has a member.
   if (LoadMembersCopy(files, dir.member, &copy).ok() && !copy.view()->members.empty()) {
     return copy.view();
   }
@@ -97,7 +99,9 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   const Index commit = std::max(log.hard_state.commit, applied.index);
   // Keep the readable entries only if they match the store and the commit index is nonzero. A
   // commit index of 0 means that a crash interrupted the writing of a new cluster's first entries.
-  // Those entries are dropped, because they may be incomplete.
+  // Those entries are dropped, because they may be incomplete. Entries that do not continue from
+  // the store would be replayed on the wrong state. The check gets no commit index, because a WAL
+  // that has lost its end is still worth keeping.
   if (commit > Index(0) && CheckLogFitsStore(log.before, log.entries, Index(0), applied).ok()) {
     kept.entries = std::move(log.entries);
     kept.read = std::move(log.read);
@@ -121,6 +125,7 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
   // Skip this for a sole voter that has no entries left. Its hard state stays empty, so that
   // startup bootstraps the cluster again.
   if (plan.has_other_voters || last.index > Index(0)) {
+    // The commit index must not lie beyond the kept entries, or the new WAL would count as damaged.
     kept.hard_state = {term, kept.metadata.member, std::min(commit, last.index)};
   }
   return plan;
@@ -128,6 +133,7 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
 
 Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& plan) {
   MS_CHECK_MSG(!plan.damage.empty(), "an intact WAL must not be replaced");
+  // I2. A sole voter gets no marker, because no leader could ever bring it up to date.
   if (plan.has_other_voters) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(files, plan.member_dir, plan.damage));
   }

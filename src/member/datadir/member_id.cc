@@ -41,7 +41,8 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
   // A format number that is too high means either a newer Mainstay version or a corrupted digit. To
   // tell them apart, rebuild the line with the current format number. If the file's checksum
-  // matches the rebuilt line, the digit was corrupted. If not, report the newer format.
+  // matches the rebuilt line, the digit was corrupted. If not, report the newer format. Ignoring
+  // the file as damaged would let this version open files that it does not understand.
   if (newer && !HasChecksumOfCurrentFormat(*text, identity)) {
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "

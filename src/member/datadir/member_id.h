@@ -30,7 +30,9 @@ using LogIdentity = wal::Metadata;
 
 // Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
 StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
-// Returns the format in `dir`/member.id, if that file is intact and the format is below kDataDirFormat.
+// Returns the format in `dir`/member.id, if that file is intact and the format is below
+// kDataDirFormat. The checksum matters, because a corrupted digit must not keep a member from
+// starting.
 std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
 Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentity& identity);

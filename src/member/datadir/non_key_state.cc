@@ -55,9 +55,11 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
                                                     const Options& options,
                                                     MetricRegistry& metrics) {
   lease::LessorOptions lessor;
+  // As in etcd, the shortest TTL is 1.5 election timeouts, so that a lease can outlast an election.
   lessor.min_ttl_seconds = lease::MinTtlSeconds(
       static_cast<int>(options.election_timeout / options.heartbeat), options.heartbeat);
-  // By then, the first revocation has been applied or has timed out.
+  // An expired lease is proposed for revocation again after this time. By then, the first proposal
+  // has been applied or has timed out, so an earlier retry would mostly add duplicates.
   lessor.revoke_retry = options.request_timeout();
   lessor.checkpoints = options.lease_checkpoint;
   lessor.hint_interval = options.lease_hint_interval;
@@ -100,6 +102,8 @@ StatusOr<raft::ConfState> LoadConfState(const backend::Backend& backend) {
                       backend.Get(nullptr, backend::StateKey(kMetaBucket, kConfStateKey), &json));
   if (found) {
     MS_ASSIGN_OR_RETURN(raft::ConfState state, ConfStateFromJson(json));
+    // A store from etcd or from a restore has no places yet. Malformed ones must not count as none,
+    // because a directory that has lost its data could then vote again.
     MS_ASSIGN_OR_RETURN(const bool has_places,
                         backend.Get(nullptr, backend::StateKey(kMetaBucket, kPlacesKey), &json));
     const auto places = has_places ? raft::PlacesFromJson(json) : raft::Places();
@@ -137,7 +141,8 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
   AppendBE64(&term, applied.term.value());
   buckets["meta"]["consistent_index"] = index;
   buckets["meta"]["term"] = term;
-  // Omit Mainstay's own metadata keys, which etcd's tools do not know.
+  // Omit Mainstay's own metadata, which is the places. They name this cluster's data directories. A
+  // restored cluster usually has the same member IDs, and its new directories would be displaced.
   std::erase_if(buckets["meta"],
                 [](const auto& entry) { return entry.first.starts_with("mainstay"); });
   return buckets;
@@ -159,6 +164,7 @@ Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster
   for (const MemberId id : cluster.removed) {
     backend::PutBucketEntry(batch, membership::kRemovedBucket, HexId(id.value()), "removed");
   }
+  // A source without a version must not erase the one that the store has.
   if (!cluster.cluster_version.empty()) {
     backend::PutBucketEntry(batch, membership::kClusterBucket, membership::kClusterVersionKey,
                             cluster.cluster_version);

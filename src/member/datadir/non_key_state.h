@@ -57,7 +57,8 @@ StatusOr<snapshot::BucketEntries> LoadNonKeyBuckets(const backend::Backend& back
                                                     raft::EntryId applied);
 
 // Overwrites the members stored in `backend` with those in `cluster`, and flushes the backend. Also
-// overwrites the cluster version if `cluster` has one. The store must not be in use yet.
+// overwrites the cluster version if `cluster` has one. The store must not be in use yet. This is
+// for data from etcd 3.5, whose database may list stale members.
 Status ReplaceMembers(backend::Backend& backend, const membership::View& cluster);
 
 // Returns `state` as the JSON that etcd 3.7.1 stores in bucket "meta" under the key "confState".

@@ -26,7 +26,8 @@ namespace {
 
 constexpr Term kFirstTerm{1};
 // The highest term that a restore adopts. No real cluster reaches it. A damaged snapshot can name a
-// term so high that the peers would drop this member's messages (raft::kPeerCounterMax).
+// term so high that the peers would drop this member's messages (raft::kPeerCounterMax). The exact
+// value is a round choice far below that limit.
 constexpr Term kRestoredTermMax{uint64_t{1} << 48};
 
 // The directories that a restore uses.
@@ -44,7 +45,8 @@ struct RestorePaths {
 };
 
 // Returns true if `dir` is absent, or contains nothing except lost+found and the paths in
-// `allowed`.
+// `allowed`. A restore must not overwrite a member's data. lost+found is on every new ext4 volume,
+// and a directory that cannot be listed may hold anything.
 bool IsFree(FileSystem& files, const std::string& dir, const std::vector<std::string>& allowed) {
   const StatusOr<std::vector<std::string>> names = files.List(dir);
   if (!names.ok()) {
@@ -121,6 +123,7 @@ Status ClearAttempt(FileSystem& files, const RestorePaths& paths) {
   if (files.Exists(paths.wal)) {
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(paths.wal));
     for (const std::string& name : names) {
+      // A separate WAL directory may be a mount point, so only the files that a restore writes go.
       if (name.ends_with(".wal") || name.ends_with(".tmp")) {
         MS_RETURN_IF_ERROR(files.RemoveTree(paths.wal + "/" + name));
       }
@@ -135,6 +138,7 @@ Status UndoRestore(FileSystem& files, const RestorePaths& paths) {
   MS_RETURN_IF_ERROR(ClearAttempt(files, paths));
   MS_RETURN_IF_ERROR(files.RemoveTree(paths.part));
   for (const std::string& dir : paths.new_dirs) {
+    // Whatever is in the directory now was put there by someone else.
     if (const auto names = files.List(dir); names.ok() && names->empty()) {
       MS_RETURN_IF_ERROR(files.RemoveTree(dir));
     }
@@ -172,7 +176,12 @@ struct MemberBuilder {
       MS_RETURN_IF_ERROR(options.check_origin(lineage.origin));
     }
     // The origin lets the restored members check that they all come from the same snapshot.
+    // `unused` says that this member has not served clients since the restore. A peer whose member
+    // list shows that it has served must then be from the old cluster, and is refused. Without the
+    // flag, a peer that the operator forgot to restore could replicate the old log over the
+    // restored data.
     MS_RETURN_IF_ERROR(WriteLineage(files, paths.part, {lineage, /*unused=*/true}));
+    // The store's copy lets startup refuse this store beside the WAL of another restore.
     MS_RETURN_IF_ERROR(WriteMemberId(files, paths.part + "/store", who.ids));
     MS_RETURN_IF_ERROR(files.MakeDirs(paths.wal));
     // The cluster continues in the snapshot's term, because clients such as Patroni refuse members
@@ -180,6 +189,7 @@ struct MemberBuilder {
     // writes.
     const Term term = std::clamp(imported.snapshot_position.term, kFirstTerm, kRestoredTermMax);
     MS_RETURN_IF_ERROR(MakeLog(term));
+    // etcd would take this WAL for its own, but could not read the store.
     MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
     return files.SyncDir(paths.part);
   }
@@ -188,6 +198,8 @@ struct MemberBuilder {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<backend::Backend> store,
                         open_backend(paths.part + "/store"));
     snapshot::ImportOptions import;
+    // The new log starts over with one entry per member, so the old applied index would lie beyond
+    // it.
     import.position = {meta.index, meta.term};
     import.digest =
         options.skip_hash_check ? snapshot::DigestCheck::kSkip : snapshot::DigestCheck::kRequired;
@@ -218,11 +230,12 @@ struct MemberBuilder {
   Status MakeLog(Term term) {
     MS_ASSIGN_OR_RETURN(const std::unique_ptr<wal::Writer> log,
                         wal::Writer::Create(files, paths.wal, who.ids, paths.log_options));
-    // Record that this member has already voted in `term`. The restored entries exist without an
-    // election, so the term must look as if its leader had been chosen. Every restored member
-    // records a vote for the same member, the first voter in the configuration.
+    // The vote for the first voter only mirrors the hard state that etcdutl writes. Safety does not
+    // depend on it, because the first election is in a later term.
     const raft::HardState state{term, meta.conf_state.voters.front(), meta.index};
     MS_RETURN_IF_ERROR(log->Append(entries, state));
+    // The snapshot record says that the store holds data that the entries do not. Without it, a
+    // member that has lost its store could replay this WAL into an empty one, and serve no keys.
     MS_RETURN_IF_ERROR(log->SaveSnapshot(meta));
     return log->Sync();
   }
@@ -263,6 +276,7 @@ Status PublishMemberDir(FileSystem& files,
   const std::string part = data_dir + kRestoringDir, member = data_dir + "/member";
   MS_RETURN_IF_ERROR(RenameLockedDir(files, part, member, lock));
   Status synced = files.SyncDir(data_dir);
+  // A restore that reports failure must not leave a directory on which a member can start (I2).
   if (const Status undone = synced.ok() ? Status() : files.Rename(member, part); !undone.ok()) {
     MS_LOG(kWarn, "failed to withdraw a member directory that may not be durable")
         .Str("path", member)

@@ -42,7 +42,8 @@ struct RestoreOptions {
   uint64_t bump_revision = 0;
   // The lineage ID of the cluster that the snapshot was taken from, or 0 if unknown.
   uint64_t parent_lineage = 0;
-  // If nonzero, replaces the cluster ID that the members and the token yield.
+  // If nonzero, replaces the cluster ID that the members and the token yield. A pod that recovers a
+  // lost quorum keeps the old ID, because that ID is on record in Kubernetes.
   uint64_t cluster_id = 0;
   // Turns authentication off in the restored store, so that a test restore of a backup can read the
   // data without a password.

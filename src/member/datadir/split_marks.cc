@@ -94,7 +94,8 @@ StatusOr<std::optional<SplitMark>> ReadSplitMark(FileSystem& files, const std::s
 Status WriteSplitMark(FileSystem& files, const std::string& member_dir, const SplitMark& mark) {
   MS_ASSIGN_OR_RETURN(const std::string owner, OwnerOf(files, member_dir));
   std::vector<std::string> lines{owner, mark.reason};
-  std::ranges::replace(lines[1], '\n', ' ');  // The reason quotes another server.
+  // The reason quotes another server. Text after a newline in it would be read as a rejoin URL.
+  std::ranges::replace(lines[1], '\n', ' ');
   lines.insert(lines.end(), mark.rejoin_urls.begin(), mark.rejoin_urls.end());
   return WriteFileAtomically(files, member_dir + kSplitFile, LineWithChecksum(Join(lines, "\n")));
 }
@@ -112,6 +113,7 @@ Status StoppedBySplit(const std::string& member_dir, const SplitMark& mark) {
 }
 
 Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {
+  // The lock keeps this from moving the files of a running member.
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<FileLock> lock, files.Lock(dir.member + kLockFile));
   const std::string into = fmt::format("{}{:016x}", kAbandonedPrefix, suffix);
   // Move `snap` first. If a crash left it without Mainstay's other files, the directory would look
@@ -121,7 +123,8 @@ Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {
   MS_RETURN_IF_ERROR(
       MoveEntries(files, dir.wal, into, [](const auto& name) { return name.ends_with(".wal"); }));
   // The mark stays so that an interrupted move is repeated. The lock file is in use, and the WAL
-  // directory may be a mount point.
+  // directory may be a mount point. The directories of earlier moves stay too, and `into` cannot be
+  // moved into itself.
   MS_RETURN_IF_ERROR(MoveEntries(files, dir.member, into, [&](const std::string& name) {
     return name != kSplitFile && name != kLockFile && dir.member + name != dir.wal &&
            !name.starts_with(kAbandonedPrefix);
@@ -132,6 +135,7 @@ Status PutMemberAside(FileSystem& files, const DataDir& dir, uint64_t suffix) {
   return absl::OkStatus();
 }
 
+// A start without the flag removes the record, so that the flag works again in a later recovery.
 Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const Options& flags) {
   return flags.force_new_cluster
              ? WriteFileAtomically(
@@ -142,7 +146,8 @@ Status RecordForceFlag(FileSystem& files, const std::string& member_dir, const O
 
 Status RecordRefusedForce(FileSystem& files, const std::string& member_dir) {
   MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, member_dir + kForceUsedFile));
-  // Keep an earlier record, which says more than "refused" does.
+  // Keep an earlier record. It may say that the flag was used here, which is what makes the next
+  // start ignore the flag as a leftover.
   return exists ? absl::OkStatus()
                 : WriteFileAtomically(files, member_dir + kForceUsedFile, "refused\n");
 }

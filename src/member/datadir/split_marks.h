@@ -59,7 +59,9 @@ struct EarlierForce {
   // True if the member has run with the flag, and with the same --data-dir and client URLs as now.
   // Otherwise the flag was refused, or the directory may be a copy.
   bool used_here = false;
-  bool with_override = false;  // True if it also had --force-new-cluster-despite-quorum.
+  // True if it also had --force-new-cluster-despite-quorum. That flag is then a leftover too, and
+  // would otherwise override the check for a running cluster at every restart.
+  bool with_override = false;
 };
 // Returns what the two functions above have recorded.
 StatusOr<EarlierForce> ReadEarlierForce(FileSystem& files,

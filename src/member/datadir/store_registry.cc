@@ -12,7 +12,7 @@ namespace {
 // Returns true if nothing outside the registry refers to this store, which is waiting to be
 // deleted. Both counts are then 1: the registry holds one pointer to the backend, and open_views()
 // counts the store itself. The counts cannot rise again, because the registry hands out no new
-// references.
+// references. `store` is null for a store that never became current.
 bool IsUnused(const StoreRegistry::OpenStore& open_store) {
   return open_store.backend.use_count() == 1 &&
          (open_store.store == nullptr || open_store.store->open_views() == 1);
