@@ -37,8 +37,9 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
   const Fitness fitness = RateFitness(fitness_history_, readings, health, links);
   const Placement placement = PlaceLeader(state_, readings, health, links, fitness);
 
-  // As in etcd, a heartbeat has failed if two intervals have passed since the previous one. The
-  // first tick of a leadership has no previous one.
+  // As in etcd, a heartbeat has failed if two intervals have passed since the previous one, which
+  // is when this tick is one interval late. That counts once for each peer. The first tick of a
+  // leadership has no previous one.
   if (readings.led_for > readings.heartbeat && readings.tick_delay > readings.heartbeat) {
     late_heartbeats_.Add(static_cast<double>(readings.peers.size()));
   }
@@ -48,14 +49,19 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
   // `state_` includes `recently_faulty`.
   c_.peers.Tick({state_.fitness, OwnSpaceLimits(c_.options, c_.shared.disk)});
   for (const PeerReading& peer : readings.peers) {
+    // Appends to a relayed peer share the relay's connection. The core keeps fewer of them in
+    // flight, so that they do not hold up the relay's own appends.
     c_.core.ReportRelayed(peer.id, peer.path.via != raft::kNoMember);
   }
-  // A shadow is meant to stay a learner. If someone has promoted it, it lets the other voters
-  // campaign first. The delay outlasts their randomized timeouts together with their own delays.
+  // A shadow is meant to stay a learner, and refuses writes. If someone has promoted it, it lets
+  // the other voters campaign first. They wait for at most two election timeouts, plus a campaign
+  // delay of at most one.
   const Span campaign_delay =
       c_.options.shadow ? 3 * readings.election_timeout : placement.campaign_delay;
   c_.core.SetCampaignDelay(static_cast<int>(campaign_delay / readings.heartbeat));
-  // A new term shows that an election has begun, so the message is no longer needed.
+  // The fault that caused an abdication may have dropped its message, and the cluster would then be
+  // without a leader for an election timeout. A new term shows that an election has begun, so the
+  // message is no longer needed.
   if (placement.repeats_abdication && abdication_.term == c_.core.term()) {
     c_.peers.Send({abdication_});
   }
@@ -89,6 +95,7 @@ void Controller::AddCause(raft::Message& timeout_now) {
       static_cast<uint32_t>(std::max(state_.leaving, LeaderChangeCause::kHandedOver)));
   timeout_now.extension = wire::Serialize(extension);
   // A leader stays in office during a transfer, so only an abdication gets here as a follower.
+  // Tick() repeats that message.
   if (c_.core.role() != raft::Role::kLeader) {
     abdication_ = timeout_now;
   }
@@ -96,7 +103,8 @@ void Controller::AddCause(raft::Message& timeout_now) {
 
 void Controller::OnTimeoutNow(Term term, uint32_t cause) {
   using enum LeaderChangeCause;
-  // A later version may know more causes.
+  // A later version may know more causes. They must not become kUnknown, which would count as an
+  // operator's choice.
   const LeaderChangeCause known =
       cause < std::size(kLeaderChangeCauses) ? static_cast<LeaderChangeCause>(cause) : kHandedOver;
   // Even without a cause, the message proves that the leader has handed over.
@@ -109,6 +117,8 @@ void Controller::OnLeaving(LeaderChangeCause cause) {
   c_.leader_log.Note(cause, c_.clock.Now());
 }
 
+// The core does not say why it has stepped down. With a sound store, the usual reason is a lost
+// quorum. After an abdication, `state_` keeps the real cause.
 void Controller::OnSteppedDown() {
   state_.OnSteppedDown(c_.shared.repair.store_ok() ? LeaderChangeCause::kLostQuorum
                                                    : LeaderChangeCause::kStoreFaulty);

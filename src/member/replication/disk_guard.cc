@@ -10,6 +10,7 @@ namespace mainstay::member {
 namespace {
 
 // The most held proposals that one round takes, so that a backlog does not delay Raft's heartbeats.
+// The value is a round choice. A lower one would take more rounds to drain the backlog.
 constexpr size_t kHeldTakenMax = 2048;
 
 }  // namespace
@@ -18,11 +19,22 @@ bool DiskGuard::TryCharge(size_t bytes, int64_t kept) {
   const int64_t cost = DiskCostOf(bytes);
   const int64_t unit = c_.options.disk_unit();
   const DiskPlan plan = disk_.plan.Get();
-  // Small entries, such as deletes and lease renewals, get the last space. They may use what the
-  // entry budget keeps for a collection or for the applier, because they take little of it.
+  // `plan.budget` is used up when no byte is free. `plan.entry_budget` ends earlier. It keeps the
+  // last disk unit, and the space that a running garbage collection or the applier needs.
+  //
+  // Small entries get the last space, so that a full store can still be emptied. They include
+  // deletes, compactions and the puts that renew Kubernetes Lease objects. They may use what is
+  // kept for a collection or the applier, because they take little of it. A sixteenth of a unit is
+  // a round choice, and is SpaceGate's too. A higher limit would let a few entries take the space
+  // of many.
+  //
+  // No entry gets the last unit. It is left for the writes that no budget holds back, such as a
+  // vote and a new leader's empty entry, without which no election could finish.
   const int64_t budget = cost <= unit / 16 ? plan.budget - unit : plan.entry_budget - kept;
+  // Budgets count from startup. `logged` is the cost of all entries so far. `expanded` is what they
+  // have written beyond that cost when they were applied, such as the tombstones of a range delete.
   if (disk_.logged.load() + disk_.expanded.load() + admitted_ + cost > budget) {
-    disk_.Want(cost);
+    disk_.Want(cost);  // The next plan tries to free that much.
     return false;
   }
   admitted_ += cost;
@@ -30,7 +42,8 @@ bool DiskGuard::TryCharge(size_t bytes, int64_t kept) {
 }
 
 bool DiskGuard::AdmitProposal(size_t bytes) {
-  // The Raft core would drop the proposal, and its client would wait until it times out.
+  // Without a leader, and during a transfer, the Raft core would drop the proposal. Its client
+  // would wait until it times out.
   if (c_.core.leader() == raft::kNoMember || c_.core.transferee() != raft::kNoMember) {
     return false;
   }
@@ -39,7 +52,8 @@ bool DiskGuard::AdmitProposal(size_t bytes) {
   if (c_.core.role() != raft::Role::kLeader || TryCharge(bytes, c_.options.disk_unit())) {
     return true;
   }
-  // No write of the cluster can pass a full leader, and this one may be the delete that helps.
+  // No write of the cluster can pass a full leader, and this one may be the delete that helps. So
+  // ask for the ballast's space.
   disk_.needs_ballast.store(true);
   return false;
 }
@@ -69,7 +83,9 @@ bool DiskGuard::Admit(raft::Message& message, size_t bytes) {
     for (const raft::Entry& entry : message.entries) {
       if (held_bytes_ < c_.options.budgets.peer_queue_bytes) {
         held_bytes_ += entry.data.size() + sizeof(PendingProposal);
-        // The copy does not keep the network's buffer alive.
+        // The copy does not keep the network's buffer alive. The proposal keeps its conditions. A
+        // stamped one is valid only in its term, and a membership change only if no other one has
+        // been committed after `checked_at`.
         held_.push_back({.type = entry.type,
                          .data = Buffer::Copy(entry.data.view()),
                          .waiter = {.deadline = c_.clock.Now() + c_.options.request_timeout()},
@@ -105,7 +121,9 @@ size_t DiskGuard::NewBytesOf(const raft::Message& append) const {
   const raft::EntryId last = c_.core.GetStatus().last;
   size_t bytes = 0;
   for (const raft::Entry& entry : append.entries) {
-    // By Raft's Log Matching property, the log then also has all earlier entries.
+    // A committed entry is in the log. So is one that has the term of the log's last entry and no
+    // higher index, because one leader wrote both. By Raft's Log Matching property, the log then
+    // also has all earlier entries, so the sum starts again.
     const bool in_log = entry.index <= c_.core.commit_index() ||
                         (entry.term == last.term && entry.index <= last.index);
     bytes = in_log ? 0 : bytes + entry.cost_bytes();
@@ -122,7 +140,8 @@ void DiskGuard::OnRejected(const raft::Message& append) {
   rejected_at_ = now;
   // If A and B commit without the full C, then C's ballast would be used up by their writes, and
   // would be missing at C's next start. So C uses it only if the cluster seems to wait for C: the
-  // entries are uncommitted, and the leader's commit index stands still.
+  // entries are uncommitted, and the leader's commit index stands still. An election timeout tells
+  // that from the ordinary delay of a commit.
   const bool is_uncommitted = append.commit < append.entries.back().index;
   if (is_uncommitted && now - leader_commit_since_ >= c_.options.election_timeout) {
     disk_.needs_ballast.store(true);
@@ -158,6 +177,8 @@ void DiskGuard::OnApplied(Index index) {
     MS_CHECK(disk_.applied.load() <= applied && applied <= disk_.logged.load());  // I1
     disk_.applied.store(applied, std::memory_order_release);
   }
+  // Costs are worst cases, so a flood would exhaust its budget although there is space. A new
+  // measurement renews the budgets. kUnlimitedDisk requests it, and prevents further wakeups.
   if (disk_.applied.load() >= disk_.measure_at.load()) {
     disk_.measure_at.store(kUnlimitedDisk);
     c_.shared.disk_monitor.Wake();
@@ -168,7 +189,8 @@ void DiskGuard::Tick(MonoTime now) {
   const MonoTime long_ago = now - kDiskWaitMax * c_.options.election_timeout;
   // Normally the next logged entry ends the rejection. But the rejected entries may have been lost
   // with their leader, and an idle cluster sends no others. This member would then count as full
-  // although it lacks nothing.
+  // although it lacks nothing. It does lack entries while it is behind the commit index of the last
+  // rejected append. The wait keeps a pause between the leader's retries from ending the rejection.
   if (rejected_at_ <= long_ago && c_.core.commit_index() >= leader_commit_) {
     rejecting_since_ = kNever;
   }

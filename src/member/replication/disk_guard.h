@@ -12,7 +12,8 @@
 //                difference is the space that is promised to entries which are not yet applied.
 //             I2 `held_bytes_` is the memory of the held proposals.
 // Threads     The class is not thread-safe. It runs on the raft thread, and never uses the disk.
-// Limits      Held proposals take at most 64 MiB, for at most the request timeout.
+// Limits      No more proposals are held once they take Budgets::peer_queue_bytes, which is 64 MiB
+//             unless memory is limited. Each is held for at most the request timeout.
 #pragma once
 
 #include <cstdint>
@@ -37,7 +38,8 @@ class DiskGuard {
   // Admits and returns the oldest held proposals that Raft can take now.
   std::vector<PendingProposal> TakeHeld();
   size_t held() const { return held_.size(); }
-  // Reports that all admitted messages have either reached OnLogged() or had no effect.
+  // Reports the end of a round, which is one RaftDriver::RunOnce(). All admitted messages have then
+  // either reached OnLogged() or had no effect.
   void EndRound() { admitted_ = 0; }
   // Reports that `entries` are being added to the log. They are empty for a snapshot.
   void OnLogged(std::span<const raft::Entry> entries);

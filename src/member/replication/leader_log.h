@@ -4,7 +4,8 @@
 // has seen itself. `mainstayctl status` shows the most certain reason that any member gives.
 //
 // Threads     changes() is thread-safe. The other methods run on the raft thread.
-// Limits      The log keeps 10 changes in memory, and is empty after a restart.
+// Limits      The log keeps 10 changes in memory, and is empty after a restart. That is a round
+//             choice, which shows a flapping leader and keeps the status short.
 #pragma once
 
 #include <vector>

@@ -18,8 +18,9 @@ void LeaderTransfers::Submit(MemberId to, std::chrono::nanoseconds timeout, Resp
 bool LeaderTransfers::Run() {
   return inbox_.Drain([this](Transfer& transfer) {
     using enum LeaderChangeCause;
-    // A request that names its transferee counts as an operator's choice, which the successor
-    // respects (member/control/placement.cc).
+    // A request that names its transferee counts as an operator's choice. The successor then keeps
+    // the leadership although it is distant or needs a relay (member/control/placement.cc). A
+    // faulty store is the real cause of any transfer, and must not pass for such a choice.
     Begin(transfer, !c_.shared.repair.store_ok()     ? kStoreFaulty
                     : transfer.to == raft::kNoMember ? kHandedOver
                                                      : kRequested);
@@ -43,8 +44,9 @@ void LeaderTransfers::Start(const Handover& handover) {
 }
 
 void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
-  // A follower may request a transfer only to itself, and only if there is a leader. Reject any
-  // other request on a follower.
+  // A follower may request a transfer only to itself, which it does before it removes the leader.
+  // It needs a leader to send that request to. As in etcd, a client's MoveLeader must go to the
+  // leader.
   if (c_.core.role() != raft::Role::kLeader &&
       (transfer.to != c_.self || c_.core.leader() == raft::kNoMember)) {
     return c_.replies.Add(transfer.responder, Error::kNotLeader);
@@ -55,6 +57,7 @@ void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
   if (transfer.to == raft::kNoMember) {
     return c_.replies.Add(transfer.responder, Error::kUnhealthy);
   }
+  // The core would ignore a transfer to the leader, which would look like a refusal below.
   if (transfer.to == c_.core.leader()) {
     return c_.replies.Add(transfer.responder, Error::kOk);
   }
@@ -85,6 +88,8 @@ bool LeaderTransfers::Settle(MonoTime now) {
     const bool done = c_.shared.leadership.leader() == transfer.to;
     const bool given_up =
         c_.core.role() == raft::Role::kLeader && c_.core.transferee() != transfer.to;
+    // If a third member has won, the transfer cannot succeed any more. Having no leader is no
+    // failure, because the transferee's election is then running.
     const bool has_new_leader = c_.shared.leadership.leader() != raft::kNoMember &&
                                 c_.shared.leadership.leader() != transfer.from;
     const bool is_over = done || given_up || has_new_leader;
@@ -104,6 +109,7 @@ bool LeaderTransfers::Settle(MonoTime now) {
 std::optional<LeaderTransfers::Succession> LeaderTransfers::PollHandedOver() {
   if (c_.core.role() == raft::Role::kLeader) {
     if (c_.core.transferee() == raft::kNoMember) {
+      // The transfer is over. A later one must not extend the leases for this one's fault.
       fault_began_ = kNever;
     } else {
       succession_ = {c_.core.transferee(), c_.core.term(), c_.clock.Now(), fault_began_};
@@ -117,6 +123,7 @@ std::optional<LeaderTransfers::Succession> LeaderTransfers::PollHandedOver() {
   succession_.reset();
   // No client can renew a lease while there is no leader. After a long gap, the old deadlines would
   // count that time against the leases. So the TTLs then start again, as after a leader's failure.
+  // They also do if another member has won, because that was an election and no handover.
   const bool in_time = c_.clock.Now() - last.seen_at <= c_.options.election_timeout;
   return in_time && c_.core.leader() == last.to ? std::optional(last) : std::nullopt;
 }

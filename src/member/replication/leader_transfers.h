@@ -9,6 +9,7 @@
 //             kLeaderTransferTimeout means that the transferee did not take over within an election
 //             timeout or before the request's deadline.
 // Limits      At most 64 requests wait in the inbox. Further requests fail with kTooManyRequests.
+//             The number only bounds the memory, since Raft runs one transfer at a time.
 // Sources     Raft thesis, section 3.10.
 #pragma once
 
