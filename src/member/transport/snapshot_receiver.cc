@@ -18,8 +18,9 @@ SnapshotReceiver::SnapshotReceiver(Acceptor& acceptor, net::Stream& stream)
                                                      : SnapshotFormat::kDatabase),
       began_(stream.loop().clock().Now()),
       gate_(net::LoopGate::Open(stream.loop())) {
+  // The Acceptor rejects further snapshots while too many are arriving.
   ++acceptor_.snapshots_;
-  head_.Want(8);
+  head_.Want(8);  // The body begins with the length of the Raft message.
   if (AgreesToCompress(stream.head().headers)) {
     blocks_.emplace();
   }
@@ -46,6 +47,8 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (state_ != State::kSnapshotData || in.empty()) {
     return;
   }
+  // A snapshot can fill the link and delay pings. The member must take that for congestion, and not
+  // for a broken link. `links_` is null once the transport has stopped.
   if (acceptor_.links_ != nullptr) {
     acceptor_.links_->context().host.OnSnapshotData();
   }
@@ -86,6 +89,8 @@ void SnapshotReceiver::ReadMessage() {
   if (message_.type != raft::MessageType::kSnap || !message_.snapshot) {
     return Fail(kHttpBadRequest, "wrong raft message type");
   }
+  // Apply the checks of every other Raft message before any data is stored. Otherwise a removed
+  // member, for example, could still send a snapshot.
   if (const Refusal refusal = acceptor_.CheckMessage(message_); refusal.status != 0) {
     return Fail(refusal.status, refusal.text);
   }
@@ -111,6 +116,7 @@ void SnapshotReceiver::WriteNext() {
     return Fail(kHttpUnavailable, "stopped");
   }
   if (waiting_.empty()) {
+    // Install only after the last write has ended, or the sink would lack the end of the data.
     return complete_ ? Complete() : void();
   }
   writing_ = true;
@@ -129,6 +135,7 @@ void SnapshotReceiver::Written(const Status& status) {
     return Fail(kHttpInternalError,
                 fmt::format("failed to save KV snapshot ({})", Message(status)));
   }
+  // WriteNext() takes all waiting data, so there is room for more, unless the body has ended.
   if (!complete_) {
     stream_.SetInputPaused(false);
   }
@@ -173,6 +180,7 @@ void SnapshotReceiver::OnInstallResult(const Status& status) {
 }
 
 void SnapshotReceiver::Fail(int status, std::string_view text) {
+  // A request gets only one response, even if the rest of its body causes more errors.
   if (std::exchange(state_, State::kOver) == State::kOver) {
     return;
   }
@@ -189,6 +197,8 @@ void SnapshotReceiver::Fail(int status, std::string_view text) {
 }
 
 void SnapshotReceiver::OnClosed() {
+  // A connection that closes before the response counts as a failure. The metrics are labeled with
+  // the sender, so they exist only once the Raft message has been read.
   if (std::exchange(state_, State::kOver) != State::kOver && metrics_) {
     metrics_->failures.Add();
   }

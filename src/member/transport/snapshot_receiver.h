@@ -20,9 +20,10 @@
 namespace mainstay::transport {
 
 // The Raft message is collected in memory. Unlike the data that follows it, it is normally small.
+// The limit keeps a false length from using up memory, and is the same as etcd's.
 inline constexpr uint64_t kSnapshotMessageMax = 64 << 20;
 // The network can be faster than the disk. Without this limit, the snapshot would pile up in
-// memory.
+// memory. The size is a round choice. A larger one would allow larger writes, and hold more memory.
 inline constexpr size_t kSnapshotBufferBytes = 1 << 20;
 
 class SnapshotReceiver : public net::StreamSink {
@@ -62,6 +63,7 @@ class SnapshotReceiver : public net::StreamSink {
   std::vector<Buffer> waiting_;
   size_t waiting_bytes_ = 0;
   bool complete_ = false;  // True once the whole request has arrived.
+  // Brings the results of `sink_` to the event loop, and discards them once the request has ended.
   const std::shared_ptr<net::LoopGate> gate_;
 };
 

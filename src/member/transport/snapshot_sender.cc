@@ -26,6 +26,7 @@ struct SnapshotSender::Source {
   Status status;
 };
 
+// Only the first line of an error response is reported, so 512 bytes of its body are enough.
 SnapshotSender::SnapshotSender(LinkRef link,
                                raft::Message message,
                                SnapshotSource snapshot,
@@ -65,7 +66,7 @@ void SnapshotSender::Begin(SnapshotFormat format) {
   const bool entry_stream = format == SnapshotFormat::kEntryStream;
   source_->snapshot = std::move(entry_stream ? offered_.entry_stream : offered_.database);
   source_->size = source_->snapshot->size();
-  offered_ = {};
+  offered_ = {};  // Release the other format now, because the transfer can take long.
   MS_LOG(kInfo, "sending database snapshot")
       .Unsigned("snapshot-index", message_.snapshot ? message_.snapshot->meta.index.value() : 0)
       .Hex("remote-peer-id", message_.to.value())
@@ -79,8 +80,9 @@ void SnapshotSender::Begin(SnapshotFormat format) {
   BufferChain frame;
   AppendFrame(message_, &frame);
   request.body_bytes = frame.size() + source_->size;
-  // The compressed size is unknown in advance, so the body is chunked. OnRead() ends it after the
-  // last read, which an empty snapshot would not have.
+  // A bbolt file is meant for etcd, which cannot decompress it. The compressed size is unknown in
+  // advance, so the body is chunked. OnRead() ends it after the last read, which an empty snapshot
+  // would not have.
   if (entry_stream && peer_decompresses_ && source_->size > 0) {
     source_->codec.emplace();
     request.headers.emplace_back(kCompressionHeader, kZstd);
@@ -101,6 +103,8 @@ void SnapshotSender::OnDrained() {
   if (source_->snapshot == nullptr) {
     return;  // Only the request of QueryFormat() has been sent.
   }
+  // Reading only when the socket has drained keeps a slow peer from filling this member's memory.
+  // The deadline begins after the last byte, so that it does not limit the size of a snapshot.
   if (offset_ < source_->size && !reading_) {
     ReadNext();
   } else if (offset_ == source_->size && !response_deadline_.armed()) {
@@ -114,6 +118,7 @@ void SnapshotSender::ReadNext() {
   reading_ = true;
   const bool taken = link_.context.pool.TrySubmit([this, gate = gate_, source = source_, n] {
     source->status = source->snapshot->Read(n, &source->read);
+    // After a short read, the peer would wait for announced bytes that never come.
     if (source->status.ok() && source->read.size() != n) {
       source->status = Internal("the snapshot is shorter than its announced size");
     }
@@ -155,6 +160,8 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
   // - Status 204: the peer accepts Mainstay's own snapshot format.
   // - Any 4xx status: the peer needs a bbolt file. etcd responds with 404, but an HTTP proxy in
   //   between may change the status.
+  // Any other result says nothing about the format. A Mainstay peer that is starting responds with
+  // 503, for example. The transfer then fails, and Raft asks for another one.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
     return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream
@@ -164,6 +171,7 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
     return Finish({});
   }
   link_.urls.Failed(url_);
+  // A removed member gets no more entries, so a rejection may be its only way to learn of that.
   if (SaysRemoved(status_, body_)) {
     link_.context.host.OnRemoved(message_.to);
   }

@@ -1,6 +1,8 @@
 // SnapshotSender sends one snapshot to a peer. It first asks the peer, with a GET request, whether
 // to use Mainstay's own snapshot format or etcd's bbolt file. It then POSTs the Raft message,
-// followed by the snapshot's data. The data is compressed if the peer has offered that.
+// followed by the snapshot's data. The data is compressed if the peer has offered that. Mainstay's
+// format is called an "entry stream". The receiver can import it while it arrives, whereas a bbolt
+// file must be complete first.
 //
 // Invariants  I1 The request body never exceeds its announced length.
 // Threads     All methods run on the "peer" event loop. The snapshot is read and compressed on the
@@ -26,7 +28,8 @@ inline constexpr char kSnapshotPath[] = "/raft/snapshot";
 inline constexpr char kEntryStreamPath[] = "/mainstay/snapshot";
 // The peer answers the query without any work, so this only has to cover a new connection.
 inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::seconds(10);
-// If the work pool's queue is full, a read is submitted again after this pause.
+// If the work pool's queue is full, a read is submitted again after this pause. It is a round
+// choice: a shorter one polls the pool more often, and a longer one leaves the link idle.
 inline constexpr std::chrono::nanoseconds kFullPoolPause = std::chrono::milliseconds(20);
 // Each chunk becomes one block of a compressed snapshot.
 inline constexpr size_t kSnapshotChunk = kSnapshotBlockBytesMax;

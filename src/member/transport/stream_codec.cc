@@ -19,7 +19,8 @@ namespace mainstay::transport {
 namespace {
 
 // The most memory that a frame gets before its data has arrived. Smaller frames are never copied to
-// a larger buffer.
+// a larger buffer. The size is a round choice between that copying and the memory that a false
+// length can take.
 constexpr uint64_t kFirstBlock = 1 << 20;
 
 // The frame types of a msgappv2 stream. The type is the first byte of each frame.
@@ -52,13 +53,16 @@ void StreamEncoder::EncodeFrame(const raft::Message& message, BufferChain* out) 
   MS_CHECK(message.type == raft::MessageType::kApp || IsEnvelope(message));
   std::string text;
   // A kAppEntries frame omits the position and the terms, and the decoder takes them from the
-  // previous frame. Any other message needs a full frame.
+  // previous frame. Any other message needs a full frame. So does an envelope, even if those fields
+  // match, because it would be decoded as an empty append message.
   const bool continues_previous =
       message.index == index_ && message.log_term == term_ && message.term == term_;
   if (IsEnvelope(message) || !continues_previous) {
     text.push_back(kApp);
     out->Append(Buffer::Copy(text));
     AppendFrame(message, out);
+    // The decoder derives the same position from every full frame. If the two differed, it would
+    // attach the next kAppEntries frame to the wrong entry.
     term_ = message.term;
     index_ = message.entries.empty() ? message.index : message.entries.back().index;
     return;
@@ -176,6 +180,8 @@ Status StreamDecoder::EndFrame(raft::Message&& message, std::vector<raft::Messag
     // Raft must never see an entry that is still compressed.
     MS_RETURN_IF_ERROR(compressor_->Decompress(message));
   }
+  // A keepalive frame is not meant for Raft. On a msgappv2 stream, it has a frame type of its own,
+  // which ReadType() has skipped already.
   if (type_ != StreamType::kMessage || !IsLinkHeartbeat(message)) {
     out->push_back(std::move(message));
   }
@@ -208,7 +214,7 @@ bool ByteCollector::Feed(std::string_view* in) {
   const auto n = static_cast<size_t>(std::min<uint64_t>(want_ - got_, in->size()));
   if (n > 0 && !is_small() && (!block_ || block_->size() < got_ + n)) {
     // Grow the buffer in steps, so that a peer cannot consume memory just by announcing a large
-    // frame.
+    // frame. Doubling keeps the total copying proportional to the frame's size.
     const uint64_t size = std::min(want_, std::max<uint64_t>({kFirstBlock, 2 * got_, got_ + n}));
     const Buffer collected = block_ ? std::move(*block_).Finish(got_) : Buffer();
     block_.emplace(static_cast<size_t>(size));

@@ -30,7 +30,8 @@ namespace mainstay::transport {
 
 enum class StreamType : uint8_t { kMessage, kMsgAppV2 };
 
-// Maximum size of one encoded Raft message. etcd has the same limit.
+// Maximum size of one encoded Raft message, which bounds the memory that one frame can take. etcd
+// has the same limit on a "message" stream, and none on a "msgappv2" stream.
 inline constexpr uint64_t kFrameBytesMax = 512 << 20;
 
 class EntryCompressor;
@@ -58,6 +59,7 @@ class ByteCollector {
   Buffer Finish();
 
  private:
+  // The type bytes and the 8-byte numbers of a frame fit in this size, so they need no allocation.
   static constexpr size_t kSmall = 16;
   bool is_small() const { return want_ <= kSmall; }
   uint64_t want_ = 0;

@@ -15,7 +15,8 @@ namespace mainstay::transport {
 namespace {
 
 // The minimum delay before reconnecting after the peer has rejected the stream with an HTTP error.
-// After a network error, the reader reconnects sooner.
+// Unlike a network error, a rejection is unlikely to end soon, and each attempt may add a warning
+// to the peer's log. The value is a round choice between that noise and a late reconnection.
 constexpr std::chrono::nanoseconds kAfterRefusal = std::chrono::milliseconds(500);
 // Only the start of an error response is kept, so that a peer cannot use up memory with it.
 constexpr size_t kRefusalBytesMax = 1024;
@@ -81,6 +82,7 @@ void StreamReader::Dial() {
   request.path = std::string(StreamPath(type_)) + HexId(link_.context.identity.self.value());
   request.headers = link_.context.HeadersFor(link_.remote);
   request.headers.emplace_back("X-Raft-To", HexId(link_.remote.value()));
+  // Announce that this reader understands compression and envelopes. etcd ignores both headers.
   request.headers.emplace_back(kCompressionHeader, kZstd);
   request.headers.emplace_back(kExtensionHeader, "1");
   current_->exchange = link_.context.streams.Start(current_->url, std::move(request), *current_);
@@ -89,6 +91,7 @@ void StreamReader::Dial() {
 void StreamReader::ResetBackoff() {
   refusals_.Reset();
   // A dial without a response may be waiting for the address that the peer had before its restart.
+  // One that has a connection is kept, so that its handshake is not wasted.
   if (current_ == nullptr || !current_->exchange->connected()) {
     Dial();
   }
@@ -97,12 +100,14 @@ void StreamReader::ResetBackoff() {
 void StreamReader::CheckSilence() {
   const LinkTimes& times = link_.context.times;
   const MonoTime now = link_.context.loop.now();
-  // This timer has run late by more than jitter explains, so this process is starved.
+  // If the timer has missed two whole intervals, which is more than jitter explains, this process
+  // is starved. A starved process does not run late at every check, so the state lasts for a while.
   if (now - std::exchange(checked_at_, now) > 3 * times.heartbeat) {
     starved_until_ = std::max(starved_until_, now + times.read);
   }
-  // A replaced stream is read until etcd would close it, so that messages that were only delayed
-  // still arrive.
+  // A replaced stream is read until it has been silent for `read`, which is when etcd would close
+  // it, so that messages that were only delayed still arrive. It is always given its own
+  // `silence_max`, which can be longer.
   if (replaced_ != nullptr && replaced_->TimesOutAfter(times.heartbeat) &&
       replaced_->silence > times.read) {
     replaced_ = nullptr;
@@ -134,6 +139,8 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
   if (status != kHttpOk) {
     return;
   }
+  // As in etcd, a server that reports no version, or one from before these streams, is not trusted
+  // to send Raft frames. Without a decoder, the response is handled as a rejection.
   if (!ServesStreams(headers, link_.context.identity)) {
     request.status = 0;
     request.refusal = "unsupported stream type";
@@ -144,9 +151,12 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
     // accept. Cancel the request and retry later. AdmitLineage() has already logged the details.
     return DialAfter(kAfterRefusal);
   }
-  // Choose how long the stream may be silent before it counts as broken. If the peer announces its
-  // keepalive interval, allow seven intervals, but at least 7/8 of the election timeout.
-  // If the peer announces no interval, use --raft-read-timeout.
+  // Choose how long the stream may be silent before it counts as broken. A Mainstay peer announces
+  // its keepalive interval. Its idle stream is silent for up to five intervals (stream_writer.cc),
+  // so seven leave two for delays. With equal flags that is 7/8 of the election timeout, so the
+  // stream is replaced before a follower campaigns. A peer with a shorter interval gets that time
+  // too, because an earlier replacement would only risk false alarms. etcd announces nothing, and
+  // sends a keepalive frame only every third of its read timeout, so it gets --raft-read-timeout.
   const std::string_view promise = headers.Get(kHeartbeatHeader);
   uint32_t beat_ms = 0;
   std::from_chars(promise.data(), promise.data() + promise.size(), beat_ms);
@@ -156,6 +166,8 @@ void StreamReader::OnHead(int status, const net::Headers& headers) {
                   : link_.context.times.read;
   request.decoder.emplace(type_, link_.context.identity.self, link_.remote,
                           AgreesToCompress(headers) ? &link_.context.compressor : nullptr);
+  // Only etcd announces no interval. Its member may have run Mainstay before, so the report from
+  // that time must be dropped. Features that etcd lacks, such as emergency compaction, stay off.
   request.from_etcd = promise.empty();
   if (request.from_etcd) {
     link_.context.host.OnEtcdStream(link_.remote);
@@ -179,6 +191,8 @@ void StreamReader::OnBody(Request& request, std::string_view bytes) {
   if (&request == replaced_.get() && !up()) {
     // The link works, but the peer was too slow even to open the new stream. If all members are
     // that slow and keep replacing their streams, the handshakes take what processor time is left.
+    // So be patient for several read timeouts, 30 s by default. A longer time would also delay the
+    // replacement of a stream that is really broken.
     starved_until_ = link_.context.loop.now() + kPatienceFactor * link_.context.times.read;
   }
   // Return to a stream that has recovered, unless the request for its successor has been sent. The
@@ -206,6 +220,8 @@ void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
   if (ended.ok()) {
     return Refused(request.status, request.refusal);
   }
+  // Unlike a timeout, a refused connection suggests that the peer's process is gone. If that was
+  // the leader, this member need not wait for the election timeout.
   if (ended.kind == net::Ended::Kind::kRefused) {
     link_.events.OnRefused();
   }
@@ -217,6 +233,7 @@ void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
 
 void StreamReader::Refused(int status, const std::string& text) {
   const std::string reason = text.substr(0, text.find_last_not_of('\n') + 1);
+  // A rejection may be the only sign that this member has been removed, or that it has a rival.
   if (SaysRemoved(status, text)) {
     link_.context.host.OnRemoved(link_.remote);
   } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {
@@ -241,12 +258,14 @@ void StreamReader::Refused(int status, const std::string& text) {
       line.Str("advice", kClusterMismatchAdvice);
     }
   }
-  // Wait before reconnecting. Use a shorter minimum wait after status 404, because 404 usually
-  // means that the peer has not yet learned of this member.
+  // Wait before reconnecting. Use a shorter minimum wait after status 404. It usually means that
+  // the peer has not yet applied the entry that adds this member, and a long wait would delay the
+  // join.
   DialAfter(std::max(refusals_.NextPause(), status == kHttpNotFound ? kRedialMax : kAfterRefusal));
 }
 
 void StreamReader::Lost(Request& request, const std::string& reason) {
+  // A replaced stream has been reported as down already, and its successor is being dialed.
   if (&request == replaced_.get()) {
     replaced_ = nullptr;
     return;

@@ -2,6 +2,10 @@
 // whenever that stream breaks. In rafthttp, the member that receives the messages opens the stream.
 // It sends a GET request, and the messages arrive in a response body that never ends.
 //
+// The times come from LinkTimes (link_context.h). `heartbeat` is the interval of this member's
+// keepalive frames and silence checks, normally 1/8 of the election timeout. `silence` is 7/8 of
+// the election timeout, and `read` is --raft-read-timeout, which is 5 s by default.
+//
 // Threads     All methods run on the "peer" event loop.
 // Errors      A broken stream is reopened immediately, and then with delays that grow up to
 //             kRedialMax. A silent stream counts as down and is replaced. It is still read until
@@ -55,9 +59,13 @@ class StreamReader {
   MonoTime up_since_{};
   MonoTime checked_at_ = link_.context.loop.now();
   MonoTime starved_until_{};  // Until then, this process or the peer counts as starved.
-  // How long to wait before reconnecting if the current connection fails.
+  // How long to wait before reconnecting if the current connection fails. The first pauses are
+  // short, so that a single broken connection costs little. They grow, so that a dead peer is not
+  // dialed in a busy loop.
   Backoff redials_{std::chrono::milliseconds(5), kRedialMax, Backoff::FirstRetry::kAtOnce};
   std::string logged_;  // The last error that was logged, to avoid repeating it.
+  // The pauses after HTTP errors grow to seconds, because a rejection can last until an operator
+  // acts.
   Backoff refusals_{net::kRejectionPauseMin, net::kRejectionPauseMax};
   net::LoopTimer redial_;
 };

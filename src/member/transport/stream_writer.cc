@@ -12,7 +12,8 @@ namespace {
 
 // Flush() stops passing Raft messages to the connection while the connection has this many unsent
 // bytes. Further messages for a slow peer then stay in the StreamWriter's queue, whose size is
-// limited.
+// limited. The size is a round choice: a smaller one refills the connection more often, and a
+// larger one holds more memory outside that limit.
 constexpr size_t kWindowBytes = 1 << 20;
 // On a stream with pings, keepalive frames begin only when even the ping of a resting member
 // (path_selector.h) is overdue. Earlier frames would cost the processor time that resting saves.
@@ -42,6 +43,7 @@ class StreamWriter::Sink : public net::StreamSink {
   void Forget() { writer_ = nullptr; }
   void OnBody(Buffer) override {}
   void OnEnd() override {}
+  // The response never ends, so it must be closed as soon as the peer closes its side.
   bool open_ended() const override { return true; }
   void OnWritten(size_t) override {
     if (writer_ != nullptr) {
@@ -71,7 +73,10 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   const bool replaced = up();
   if (replaced) {
     sink_->Forget();
-    // The peer keeps reading the old stream for a while, so let TCP deliver what it has accepted.
+    // The peer keeps reading the old stream for a while, so End() lets TCP deliver what it has
+    // accepted. Unsent bytes, however, show that the old connection is stuck. End() would keep them
+    // in memory, outside any budget, for as long as that connection lasts. Reset() frees them now,
+    // and OnDropped() below makes Raft send again what is missing.
     stream_->unsent_bytes() == 0 ? stream_->End() : stream_->Reset(net::kHttp2Cancel);
   }
   takes_envelopes_ = !stream.head().headers.Get(kExtensionHeader).empty();
@@ -163,6 +168,8 @@ void StreamWriter::SendHeartbeat() {
 void StreamWriter::Lost() {
   sink_ = nullptr;
   stream_ = nullptr;
+  // Nobody knows when the peer will open another stream. The queued messages would be outdated by
+  // then, and Raft sends again what is still needed.
   const size_t lost = queue_.size();
   queue_.clear();
   queue_bytes_ = 0;

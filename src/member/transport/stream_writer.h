@@ -6,7 +6,7 @@
 // Invariants  I1 queue_bytes_ is the sum of CostOf() over the queued messages.
 // Threads     All methods run on the "peer" event loop.
 // Limits      The queue holds at most kStreamQueueMax messages and LinkContext::queue_bytes_max
-//             bytes.
+//             bytes, so that a slow peer cannot use up this member's memory.
 #pragma once
 
 #include <cstddef>

@@ -33,6 +33,8 @@ class UrlPicker {
     return out;
   }
   // Records that `url` has failed. Moves to the next URL if `url` is still the current one.
+  // Otherwise several requests that fail on the same URL would each move on, and skip a URL that
+  // works.
   void Failed(const net::Url& url) {
     if (!urls_.empty() && urls_[picked_].text == url.text) {
       picked_ = (picked_ + 1) % urls_.size();
