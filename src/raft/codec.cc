@@ -12,8 +12,9 @@
 namespace mainstay::raft {
 namespace {
 
-// Appends a varint field even if its value is zero. etcd 3.7 writes some fields this way, and the
-// encoding must match etcd's byte for byte.
+// Appends a varint field even if its value is zero. An element of a repeated field would be lost
+// otherwise. For the other fields, this only mirrors etcd 3.7, so that tests can compare the bytes
+// with those of etcd's files.
 void AppendAlways(std::string* to, uint32_t field, uint64_t v) {
   AppendVarint(to, WireTag(field, WireType::kVarint));
   AppendVarint(to, v);
@@ -54,6 +55,7 @@ class ChainWriter {
  public:
   std::string* text() { return &text_; }
   void Payload(const Buffer& bytes) {
+    // Copying a small payload is cheaper than adding two more buffers to the chain.
     if (bytes.size() < kReferenceBytesMin) {
       text_.append(bytes.view());
       return;
@@ -78,6 +80,7 @@ class ChainWriter {
 };
 
 void WriteEntry(ChainWriter* out, const Entry& entry) {
+  // An entry has four fields, each with a tag of one byte and a varint.
   char head[4 * (kVarintMax + 1)];
   out->text()->append(head, static_cast<size_t>(PutEntryHead(head, entry) - head));
   if (!entry.data.empty()) {
@@ -124,10 +127,12 @@ void WriteMessage(ChainWriter* out, const Message& message) {
   AppendVarintField(text, field::message::kReject, message.reject ? 1 : 0);
   AppendVarintField(text, field::message::kRejectHint, message.reject_hint.value());
   AppendData(text, field::message::kContext, message.context.view());
+  // Only Mainstay has the remaining fields. etcd skips them.
   AppendVarintField(text, field::message::kDirectory, message.directory.id);
   AppendVarintField(text, field::message::kStanding,
                     static_cast<uint64_t>(message.directory.standing));
   AppendVarintField(text, field::message::kToDirectory, message.to_directory);
+  // etcd's ConfState has no field for the places, so they travel beside the snapshot.
   if (message.snapshot && message.snapshot->meta.conf_state.places != Places()) {
     AppendData(text, field::message::kPlaces,
                PlacesToJson(message.snapshot->meta.conf_state.places));
@@ -192,6 +197,7 @@ bool ReadConfState(std::string_view bytes, ConfState* out) {
   WireReader r(bytes);
   bool ok = true;
   while (ok && r.Next()) {
+    // Switch on the field and not on the tag, because a list may be packed or unpacked.
     switch (r.field()) {
       case field::conf_state::kVoters:
         ok = ReadIds(r, &out->voters);
@@ -200,6 +206,8 @@ bool ReadConfState(std::string_view bytes, ConfState* out) {
         ok = ReadIds(r, &out->learners);
         break;
       case field::conf_state::kVotersOutgoing:
+        // Any outgoing voter marks a joint configuration, which Core does not support. Skipping the
+        // field would make Core count a majority of only one of the two sets of voters.
         ok = ForEachVarint(r, [](uint64_t) { return false; });
         break;
       default:
@@ -248,7 +256,8 @@ bool ReadSnapshot(const Buffer& bytes, Snapshot* out) {
   return ok && r.ok();
 }
 
-// Reads the current field of `r` if it is one that only Mainstay has. Returns false if it is invalid.
+// Reads the current field of `r` if it is one that only Mainstay has. Returns false if it is
+// invalid. An unknown field is skipped, so that a later version can add fields.
 bool ReadOwnField(const Buffer& bytes, const WireReader& r, Message* out) {
   switch (r.tag()) {
     case VarintTag(field::message::kDirectory):
@@ -275,6 +284,8 @@ bool ReadOwnField(const Buffer& bytes, const WireReader& r, Message* out) {
       out->payload = bytes.Within(r.bytes());
       return true;
     case BytesTag(field::message::kPlaces):
+      // The places belong to the snapshot, whose field precedes them. Skipping invalid places would
+      // install a configuration in which any directory counts.
       if (std::optional<Places> places = PlacesFromJson(r.bytes()); places && out->snapshot) {
         out->snapshot->meta.conf_state.places = *std::move(places);
         return true;
@@ -317,6 +328,7 @@ bool ReadMessage(const Buffer& bytes, Message* out) {
         out->commit = Index(r.varint());
         break;
       case BytesTag(field::message::kSnapshot):
+        // In protobuf, a nested message that occurs twice is merged and not replaced.
         ok = ReadSnapshot(bytes.Within(r.bytes()),
                           out->snapshot ? &*out->snapshot : &out->snapshot.emplace());
         break;
@@ -335,7 +347,7 @@ bool ReadMessage(const Buffer& bytes, Message* out) {
     }
   }
   // Reject the message types between kPreVoteResp and kForgetLeader. etcd uses them only within one
-  // member, and never sends them to a peer.
+  // member, and never sends them to a peer. MessageType has no values for them.
   return ok && r.ok() && ToEnum(type, MessageType::kForgetLeader, &out->type) &&
          (out->type <= MessageType::kPreVoteResp || out->type == MessageType::kForgetLeader);
 }
@@ -503,6 +515,7 @@ StatusOr<Message> DecodeMessage(const Buffer& bytes) {
 }
 
 StatusOr<ConfChange> DecodeChangeOf(const Entry& entry) {
+  // Its fields differ from those of a ConfChange, so it would decode to a wrong change.
   if (entry.type == EntryType::kConfChangeV2) {
     return DataLoss("raftpb: ConfChangeV2 is not supported");
   }

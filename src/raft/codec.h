@@ -2,11 +2,12 @@
 // written by hand to avoid copies: decoding never copies an entry's payload, and encoding copies it
 // at most once.
 //
-// Encoding produces the same bytes as etcd 3.7. Fields are written in field number order. Zero
-// scalars are omitted, except in HardState and for the type and node_id of a configuration change.
-// Nested messages are written even if they are empty. Decoding accepts what Go's protobuf library
-// accepts, apart from what etcd never sends: it rejects unknown enum values and joint
-// configurations, and skips Message.responses.
+// Encoding follows etcd 3.7. Fields are written in field number order. Zero scalars are omitted,
+// except in HardState and for the type and node_id of a configuration change. etcd also writes a
+// few other zeros, such as a heartbeat's commit index, which decode to the same values. Nested
+// messages are written even if they are empty. Decoding accepts what Go's protobuf library accepts,
+// apart from what etcd never sends: it rejects unknown enum values and joint configurations, and
+// skips Message.vote and Message.responses.
 //
 // Threads     The functions keep no state, and any thread may call them.
 // Ownership   Decoded Buffers are slices of the input Buffer and keep it alive.
@@ -24,7 +25,8 @@
 namespace mainstay::raft {
 
 // The maximum number of log entries, and of member IDs, that a decoded list may hold. These limits
-// bound memory use, because two bytes of input can decode to a much larger struct.
+// bound memory use, because two bytes of input can decode to a much larger struct. Both are round
+// numbers, chosen to be above what a real message or cluster has.
 inline constexpr size_t kDecodedEntriesMax = 1 << 20;
 inline constexpr size_t kDecodedMembersMax = 1024;
 

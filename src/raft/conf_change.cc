@@ -13,13 +13,16 @@ bool IsMember(const ConfState& state, MemberId id) {
 }
 
 StatusOr<ConfState> CheckedConfState(ConfState state) {
+  // Lookups use binary search, and a duplicate voter would count twice toward a majority.
   for (Voters* list : {&state.voters, &state.learners}) {
     std::sort(list->begin(), list->end());
     list->erase(std::unique(list->begin(), list->end()), list->end());
   }
+  // It would be unclear whether such a member counts toward a majority.
   if (std::ranges::find_first_of(state.learners, state.voters) != state.learners.end()) {
     return FailedPrecondition("a learner is also a voter");
   }
+  // The ID 0 means "nobody" in a vote and as the leader, so a vote for it would look like no vote.
   if (IsMember(state, kNoMember)) {
     return FailedPrecondition("member id 0 in a config");
   }
@@ -28,6 +31,9 @@ StatusOr<ConfState> CheckedConfState(ConfState state) {
 
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChange& change) {
   MS_ASSIGN_OR_RETURN(ConfState out, CheckedConfState(state));
+  // Member 0 marks a change that the applier has refused, and an update changes only URLs, which
+  // Raft does not know. Any other change first erases the member, so that a promoted learner is not
+  // in both lists. Only a removal erases its place: a promoted member keeps its directory.
   if (std::optional<Places> places = PlacesOf(change)) {
     out.places = *std::move(places);
   } else if (change.node_id != kNoMember && change.type != ConfChangeType::kUpdateNode) {
@@ -64,6 +70,7 @@ std::optional<Places> PlacesFromJson(std::string_view text) {
     out.members[MemberId(place["member"].Unsigned())] = {place["directory"].Unsigned(),
                                                          place["reserved"].Bool()};
   }
+  // Without the test for the key, any other JSON object would erase all places.
   return json["places"].exists() && json.ok() ? std::optional(out) : std::nullopt;
 }
 

@@ -28,7 +28,8 @@ StatusOr<ConfState> CheckedConfState(ConfState state);
 StatusOr<ConfState> ChangeConfState(const ConfState& state, const ConfChange& change);
 
 // Returns the change that replaces all places. It is an update of member 0, which etcd rejects
-// without harm. Its context must be JSON, because etcd parses that when it replays its WAL.
+// without harm, because it has no such member. Its context must be JSON. etcd skips the validation
+// when it replays an applied entry, and then panics on a context that it cannot parse.
 ConfChange ChangeOfPlaces(const Places& places);
 // Returns the places that `change` sets, or nullopt if it is another kind of change.
 std::optional<Places> PlacesOf(const ConfChange& change);

@@ -24,7 +24,9 @@ bool HasNoTerm(MessageType type) {
 }
 
 // Makes the queued message `earlier` stand for `later` too, and returns true, if that is possible.
-// Acknowledging an index also acknowledges all lower indexes.
+// Acknowledging an index also acknowledges all lower indexes. That holds only for the same leader
+// and term, because another leader's entries may differ. Rejections are never queued. Other
+// messages are merged only if they are identical.
 bool Absorb(Message& earlier, const Message& later) {
   const bool both_acknowledge = later.type == MessageType::kAppResp && earlier.type == later.type;
   const bool for_same_leader = earlier.to == later.to && earlier.term == later.term;
@@ -32,7 +34,7 @@ bool Absorb(Message& earlier, const Message& later) {
     return earlier == later;
   }
   earlier.index = std::max(earlier.index, later.index);
-  earlier.directory = later.directory;
+  earlier.directory = later.directory;  // The leader needs the newest standing.
   return true;
 }
 
@@ -61,8 +63,10 @@ Core::Core(const CoreOptions& options, InitialState initial)
   if (term_ != initial.hard_state.term) {
     vote_ = kNoMember;  // The stored vote belongs to an earlier term.
   }
-  // A leader appends a configuration change only after the previous one is committed. A crash may have
-  // lost that commit index, and this member must not campaign while it is two configurations behind.
+  // A leader appends a configuration change only after the previous one is committed. A crash may
+  // have lost that commit index. This member could then campaign two configurations behind, where
+  // its majority need not overlap the current one, and a term could have two leaders. Committing
+  // all changes but the last makes it apply them first (see StartCampaign()).
   if (const std::deque<Index>& changes = log_.conf_changes(); changes.size() >= 2) {
     log_.CommitTo(changes[changes.size() - 2]);
   }
@@ -92,6 +96,9 @@ void Core::SetLeader(MemberId leader) {
   if (leader_ == leader) {
     return;
   }
+  // The rounds in progress belong to the former leader. A follower's round has no read index yet,
+  // so if this member became the leader and confirmed it, the reads would be stale. If there was no
+  // leader, no round has begun, and the queued reads can use the new one.
   if (leader_ != kNoMember) {
     FailReads(ReadOutcome::kLeaderChanged);
   }
@@ -109,6 +116,9 @@ void Core::BecomeFollower(Term term, MemberId leader) {
   pending_conf_index_ = Index(0);
 }
 
+// The lease needs check-quorum. Without that, a leader that has lost its quorum never steps down,
+// and the followers that still hear it could block every election. A broken connection ends the
+// lease early, or the followers would ignore the campaign that ReportDisconnected() starts.
 bool Core::InLease() const {
   return options_.check_quorum && leader_ != kNoMember && !leader_lost_ &&
          election_elapsed_ < options_.election_ticks;
@@ -136,6 +146,7 @@ void Core::StepDown() {
 }
 
 void Core::Abdicate(MemberId successor) {
+  // A learner or a displaced directory cannot win. The others then use their election timeouts.
   if (role_ == Role::kLeader && successor != options_.id && MaySucceed(successor)) {
     Send(Make(MessageType::kTimeoutNow, successor));
   }
@@ -152,14 +163,19 @@ void Core::SetMayLead(bool may_lead) {
 // ---- Message handling
 
 void Core::Step(Message message) {
+  // No peer has these IDs. A response in this member's own name would count as its vote or its
+  // acknowledgment, although its WAL may have neither.
   if (message.from == options_.id || message.from == kNoMember) {
     return;
   }
   if (!HasNoTerm(message.type)) {
+    // No election has the term 0, so even a new member, whose own term is 0, must not follow or
+    // vote for the sender.
     if (message.term < term_ || message.term == Term(0)) {
       StepOlderTerm(message);
       return;
     }
+    // This check comes first, because StepNewerTerm() would already make the sender the leader.
     if (ComesFromLeader(message.type) && !MayFollow(message)) {
       return;
     }
@@ -198,6 +214,8 @@ void Core::StepOlderTerm(const Message& message) {
       (message.type == MessageType::kHeartbeat || message.type == MessageType::kApp)) {
     Send(Make(MessageType::kAppResp, message.from));
   } else if (message.type == MessageType::kPreVote) {
+    // Tell the candidate the current term. If it has the best log but an old term, it could
+    // otherwise never win, and neither could a member that needs its vote.
     Message rejection = Make(MessageType::kPreVoteResp, message.from);
     rejection.reject = true;
     Send(std::move(rejection));
@@ -253,6 +271,8 @@ void Core::StepAsFollower(Message&& message) {
       HandleSnapshot(std::move(message));
       break;
     case MessageType::kTimeoutNow:
+      // As a transfer, the campaign skips the pre-vote and overrides the lease. The other followers
+      // have just heard from the leader, and would ignore it otherwise.
       StartCampaign(/*transfer=*/true);
       break;
     case MessageType::kReadIndexResp:
@@ -275,6 +295,8 @@ void Core::StepAsFollower(Message&& message) {
 
 void Core::StepAsLeader(Message&& message) {
   if (ComesFromLeader(message.type)) {
+    // The message has this leader's own term, so some voter has forgotten its vote and voted twice.
+    // Two leaders could commit different entries at one index, so this member stops.
     conflict_ = Conflict::kTwoLeaders;
     return;
   }
@@ -328,7 +350,8 @@ void Core::SendAfterPersist(Message message) {
 }
 
 // Keeps `message` until the latest WAL sync ends. The responses to repeated requests are merged, so
-// that they do not pile up behind a hung disk.
+// that they do not pile up behind a hung disk. A message is never merged into one that waits for an
+// earlier sync, because it would then leave before its own entries are durable.
 void Core::Hold(Message&& message) {
   for (auto it = held_.rbegin(); it != held_.rend() && it->seq == last_sync_seq_; ++it) {
     if (Absorb(it->message, message)) {
@@ -364,6 +387,8 @@ void Core::ReleaseHeld(uint64_t seq) {
   while (!held_.empty() && held_.front().seq <= seq) {
     Message message = std::move(held_.front().message);
     held_.pop_front();
+    // A message to this member itself is its own vote (see StartElection()). It counts only for the
+    // campaign in which it was cast. The vote of a later term may not be durable yet.
     if (message.to != options_.id) {
       Send(std::move(message));
     } else if (message.term == term_ && role_ == Role::kCandidate) {
@@ -374,20 +399,27 @@ void Core::ReleaseHeld(uint64_t seq) {
 
 void Core::AppliedTo(Index index) {
   log_.AppliedTo(index);
+  // The next change of places, and the end of a recovery, both wait for an entry to be applied.
   MaybeChangePlaces();
   MaybeFinishRecovery();
 }
 
 void Core::ReportApplied(EntryId id, Term term) {
+  // If the log has another entry at that index, committing it would apply a write that was lost.
   if (id.index <= log_.committed() || !log_.Matches(id)) {
     return;
   }
   if (term > term_) {
-    BecomeFollower(term, kNoMember);  // The leader of an earlier term may lack the entry.
+    // The leader of an earlier term may lack the entry. If this member still followed it, its
+    // appends would contradict a committed entry, which stops this member (kHistoryDiffers).
+    BecomeFollower(term, kNoMember);
   }
   log_.CommitTo(id.index);
 }
 
+// A snapshot below the applied index would lack entries that Core does not hand out again. One
+// above the commit index, or with another term, would put entries into the store that this log does
+// not have, or that it may still replace.
 bool Core::FitsStore(const SnapshotMeta& meta) const {
   return CheckedConfState(meta.conf_state).ok() && meta.index >= log_.applied() &&
          meta.index <= log_.committed() && log_.Matches(meta.id());
@@ -395,6 +427,7 @@ bool Core::FitsStore(const SnapshotMeta& meta) const {
 
 void Core::AdoptStore(const SnapshotMeta& meta) {
   MS_CHECK(FitsStore(meta));
+  // The new store has these entries already, and must not apply them twice.
   std::erase_if(loaded_, [&](const Entry& entry) { return entry.index <= meta.index; });
   log_.SkipTo(meta.index);
   config_index_ = meta.index;
@@ -427,9 +460,11 @@ Output Core::TakeOutput() {
   Output out;
   out.conflict = std::exchange(conflict_, std::nullopt);
   CollectPersist(&out);
+  // The entries that were read back precede those in memory, and must be applied first.
   out.committed = std::exchange(loaded_, {});
   std::vector<Entry> committed = log_.BeginApply();
   std::move(committed.begin(), committed.end(), std::back_inserter(out.committed));
+  // While a read is outstanding, another request would fetch the same entries again.
   if (!apply_log_requested_) {
     if (std::optional<LogRequest> request = log_.NeededForApply(options_.id)) {
       apply_log_requested_ = true;
@@ -467,6 +502,9 @@ void Core::CollectPersist(Output* out) {
   if (out->snapshot) {
     snapshot_seq_ = out->persist_seq;
   }
+  // A message also waits for the sync of an earlier Output, because a repeated request can concern
+  // entries or a vote that are still being written. The member's own vote always waits, because it
+  // comes with a new term.
   for (Message& message : std::exchange(after_persist_, {})) {
     if (last_sync_seq_ > persisted_seq_) {
       Hold(std::move(message));
@@ -479,6 +517,8 @@ void Core::CollectPersist(Output* out) {
 
 bool Core::HasOutput() const {
   const HardState now{.term = term_, .vote = vote_, .commit = log_.committed()};
+  // A new leader cannot start a round yet (see StartLeaderRound()). Reporting its queued reads as
+  // work would make the driver call TakeOutput() in a busy loop.
   const bool reads_to_start = reads_.ready() && (role_ != Role::kLeader || CommittedInOwnTerm());
   const bool sends_pending = std::any_of(progress_.begin(), progress_.end(), [](const auto& peer) {
     return peer.second.pending_send != PendingSend::kNone;
@@ -513,7 +553,10 @@ CoreStatus Core::GetStatus() const {
                     .disk_stalled = DiskStalled(),
                     .conf_state = config_};
   for (const auto& [id, progress] : progress_) {
-    // A quorum check clears `recent_active`. Give the follower time to respond again.
+    // A quorum check clears `recent_active`, so every follower would look inactive just after it.
+    // Give the follower half an election timeout, which is several heartbeats, to respond again. A
+    // longer time would hide a dead follower for longer. A displaced directory is not active,
+    // because it adds nothing to a quorum.
     const bool active = id == options_.id || progress.recent_active ||
                         (progress.was_active && election_elapsed_ < options_.election_ticks / 2);
     status.peers.push_back({.id = id,

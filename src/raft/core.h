@@ -9,6 +9,9 @@
 // The core batches the inputs between two TakeOutput() calls. New proposals are sent together in
 // the same append messages, and one round of heartbeats confirms all new linearizable reads.
 //
+// MS_PLANT and MS_PLANT_IF mark planted faults, which prove that the tests notice a broken rule.
+// They do nothing in a production build.
+//
 // Invariants  CheckInvariants() lists the invariants. Tests call it after every step.
 // Threads     Core is not thread-safe. In the server, the "raft" thread drives it.
 // Ownership   Entry payloads are shared Buffers. The core owns all its other state.
@@ -105,7 +108,8 @@ class Core {
   void BeginRecovery();
   // Returns true from BeginRecovery() until this member has applied the entry with its place.
   bool recovering() const { return recovering_; }
-  // Returns true if this member counts the votes and acknowledgments of `directory` for member `id`.
+  // Returns true if this member counts the votes and acknowledgments of `directory` for member
+  // `id`.
   bool Counts(MemberId id, const Directory& directory) const;
 
   // ---- Reports from the WAL and the store
@@ -164,7 +168,8 @@ class Core {
   // RawNode.ReportUnreachable().
   void ReportUnreachable(MemberId peer);
   // Reports whether the appends to `peer` share another follower's connection. A leader then keeps
-  // only two full messages in flight, so that they do not hold up that follower.
+  // only two full messages in flight, so that they do not hold up that follower. Two let the next
+  // message travel while the previous one is being acknowledged.
   void ReportRelayed(MemberId peer, bool relayed);
   // Reports a new connection to `peer`. If this member is the leader and is still probing how much
   // of the log the peer has, it sends the next probe now. Normally the next probe would wait for a
@@ -205,7 +210,7 @@ class Core {
   Index commit_index() const { return log_.committed(); }
   // Returns the payload of the entries that are not durable yet.
   size_t unpersisted_bytes() const { return log_.unpersisted_bytes(); }
-  // Returns false if a proposal of `bytes` would exceed Options::uncommitted_bytes_max.
+  // Returns false if a proposal of `bytes` would exceed CoreOptions::uncommitted_bytes_max.
   bool HasRoomFor(size_t bytes) const;
 
   // Aborts the process if an invariant does not hold.
@@ -254,6 +259,8 @@ class Core {
   bool DiskStalled() const;
   // Returns the time after which an unanswered request for a vote or a read index is repeated. It
   // is well below the default election timeout, which is what a lost request would cost otherwise.
+  // It is several heartbeat intervals, so that a response that is merely slow rarely causes a
+  // repetition.
   int RetryTicks() const { return 3 * options_.heartbeat_ticks; }
 
   // ---- Elections (election.cc)

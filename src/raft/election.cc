@@ -11,6 +11,8 @@
 namespace mainstay::raft {
 
 void Core::TickFollower() {
+  // The delay only lets other members go first. Once this member campaigns, they have had their
+  // turn.
   const int delay = role_ == Role::kFollower ? campaign_delay_ : 0;
   // Cap the counter at the longest possible timeout, so that it cannot overflow.
   election_elapsed_ = std::min(election_elapsed_ + 1, 2 * options_.election_ticks + delay);
@@ -21,13 +23,17 @@ void Core::TickFollower() {
     election_elapsed_ = 0;
     Campaign();
   } else if (role_ != Role::kFollower && election_elapsed_ % RetryTicks() == 0) {
+    // A lost request or response would otherwise cost a whole election timeout.
     RequestVotes();
   }
 }
 
 // Returns true if this member may campaign. A member that could not do a leader's work must leave
 // the term to another one. Until a received snapshot is durable, the member's log claims entries
-// that a crash would lose. With a stalled disk, it could not sync its term or its entries.
+// that a crash would lose. With a stalled disk, it could not sync its term or its entries. Without
+// `may_lead_`, its store may be corrupt, so it could neither serve clients nor send snapshots. A
+// recovering member may have voted in the next term already, and may lack entries that it has
+// acknowledged.
 bool Core::Promotable() const {
   const bool snapshot_pending = snapshot_ || snapshot_seq_ != 0;
   const bool storage_is_ready = !snapshot_pending && !DiskStalled() && may_lead_;
@@ -94,6 +100,7 @@ void Core::RequestVotes() {
     request.term = pre_vote ? term_.Next() : term_;
     request.index = last.index;
     request.log_term = last.term;
+    // Name the holder, so that a displaced directory learns of its loss (see ShowsLostPlace()).
     request.to_directory = RecordedPlace(id).value_or(Place()).directory;
     if (campaign_is_transfer_) {
       request.context = Buffer::Static(kCampaignTransfer);
@@ -102,14 +109,16 @@ void Core::RequestVotes() {
     // this member could win, crash, forget the term, and win the same term again. Two different
     // entries could then get the same index and term, which violates Raft's Log Matching property.
     // A pre-vote request waits too, so that a crash cannot take this member back to an earlier term
-    // while grants for the request are in flight.
+    // while grants are in flight. That is only a precaution, because a pre-vote is not binding.
     SendAfterPersist(std::move(request));
   }
 }
 
 // Handles the vote request of another candidate of the same term. If the remaining voters are down,
-// neither candidate can win. The one with the better log, or else the lower ID, tries again soon. Its
-// pre-vote does no harm if the rival has won after all.
+// neither candidate can win. The one with the better log, or else the lower ID, tries again soon:
+// the rival can vote for it, and if both tried, they would split the vote again. The wait lets the
+// current election finish first. It includes `campaign_delay_`, which TickFollower() adds only for
+// a follower.
 void Core::ResolveSplitVote(const Message& rival) {
   const EntryId theirs{rival.log_term, rival.index};
   if (theirs == log_.last_id() ? options_.id < rival.from : !log_.IsUpToDate(theirs)) {
@@ -119,17 +128,21 @@ void Core::ResolveSplitVote(const Message& rival) {
 
 void Core::HandleVoteRequest(const Message& message) {
   if (ShowsLostPlace(message)) {
+    // Another directory has acknowledged entries for this member. It stops, and recovers later.
     conflict_ = Conflict::kLogIsOlder;
     return;
   }
   const bool pre_vote = message.type == MessageType::kPreVote;
   // A member votes for at most one candidate per term (Election Safety, Raft paper 5.2). This limit
-  // does not apply to a pre-vote for a later term, because a pre-vote is not binding.
+  // does not apply to a pre-vote for a later term, because a pre-vote is not binding. A repeated
+  // request is granted again, because the first response may have been lost. A term with a known
+  // leader is decided, so a vote in it would be useless.
   const bool repeats_vote = vote_ == message.from;
   const bool term_is_open = vote_ == kNoMember && leader_ == kNoMember;
   const bool free_to_vote = repeats_vote || term_is_open || (pre_vote && message.term > term_);
   Message response =
       Make(pre_vote ? MessageType::kPreVoteResp : MessageType::kVoteResp, message.from);
+  // Bind the vote to the directory whose log it has judged (see HandleVoteResponse()).
   response.to_directory = message.directory.id;
   // Vote only for a candidate whose log is at least as up to date as this member's log. Every
   // committed entry is stored on a majority, so this rule ensures that the winner has all committed
@@ -137,17 +150,22 @@ void Core::HandleVoteRequest(const Message& message) {
   bool up_to_date = log_.IsUpToDate({message.log_term, message.index});
   MS_PLANT(kIgnoreUpToDate, up_to_date = true);
   if (!free_to_vote || !up_to_date || !MayVoteFor(message)) {
+    // A rejection promises nothing, so it need not wait for the WAL.
     response.reject = true;
     Send(std::move(response));
     if (role_ == Role::kFollower && free_to_vote) {
       // This member has just rejected the candidate, probably because the candidate's log is older
       // than its own. This member is then more likely to win an election, so campaign soon instead
-      // of waiting for the full election timeout.
+      // of waiting for the full election timeout. A member that is not free to vote has a leader or
+      // has voted, and leaves that election alone. Neither the rejected candidate nor the silent
+      // leader is likely to win, so this member does not wait for their turns.
       Voters rivals = config_.voters;
       EraseMember(&rivals, message.from);
       EraseMember(&rivals, leader_);
       CampaignWithin(1, rivals);
     } else if (role_ == Role::kCandidate && !pre_vote && options_.pre_vote) {
+      // The early retry is harmless only as a pre-vote. A real vote would depose a rival that has
+      // won after all. A rival's pre-vote shows no split, because it takes no votes away.
       ResolveSplitVote(message);
     }
     return;
@@ -169,6 +187,7 @@ void Core::HandleVoteResponse(const Message& message) {
   if (!pre_vote && message.type != MessageType::kVoteResp) {
     return;
   }
+  // A late pre-vote must not count as a vote. It is not binding, so a term could get two leaders.
   if (role_ != (pre_vote ? Role::kPreCandidate : Role::kCandidate)) {
     return;
   }
@@ -178,10 +197,12 @@ void Core::HandleVoteResponse(const Message& message) {
     return;
   }
   // A late vote for a lost directory of this member was granted to that directory's log, which may
-  // have had entries that this one lacks.
+  // have had entries that this one lacks. An etcd voter names no directory.
   if (message.to_directory != 0 && message.to_directory != options_.directory) {
     return;
   }
+  // A displaced directory may have forgotten a vote in this term (I1 in places.cc). This member's
+  // own directory was checked by Promotable().
   if (message.from == options_.id || Counts(message.from, message.directory)) {
     votes_.emplace(message.from, !message.reject);
     TallyVotes();
@@ -193,6 +214,7 @@ void Core::TallyVotes() {
     case VoteResult::kPending:
       break;
     case VoteResult::kLost:
+      // Stop repeating the requests, and wait a new random timeout, so that another member can win.
       BecomeFollower(term_, kNoMember);
       break;
     case VoteResult::kWon:
@@ -232,6 +254,9 @@ void Core::ReportDisconnected(MemberId peer) {
   if (role_ != Role::kFollower || peer != leader_) {
     return;
   }
+  // The leader's process is probably gone, so waiting for the election timeout would only prolong
+  // the outage. If it is alive, it will probe, and the probe must get a response (see
+  // HandleAppend()).
   leader_lost_ = true;
   acknowledged_ = {};
   Voters others = config_.voters;
@@ -241,12 +266,14 @@ void Core::ReportDisconnected(MemberId peer) {
 
 void Core::ShortenElectionTimeout() {
   if (role_ == Role::kFollower && leader_ == kNoMember) {
+    // Three ticks leave time for an existing leader's heartbeat, which restores the normal timeout.
     CampaignWithin(3, config_.voters);
   }
 }
 
 // Shortens the election timeout so that this member campaigns within `ticks` ticks. To avoid split
-// votes, the member waits two more ticks for each member of `rivals` that has a lower ID.
+// votes, the member waits two more ticks for each member of `rivals` that has a lower ID. The ticks
+// of two members are not aligned, so a difference of one tick could be no time at all.
 void Core::CampaignWithin(int ticks, const Voters& rivals) {
   const auto rank = std::lower_bound(rivals.begin(), rivals.end(), options_.id) - rivals.begin();
   const int soon = election_elapsed_ + ticks + 2 * static_cast<int>(rank);

@@ -15,6 +15,7 @@ Log::Log(const CoreOptions& options, InitialState* initial)
       compacted_(initial->compacted),
       term_runs_(initial->term_starts.begin(), initial->term_starts.end()),
       last_(initial->compacted.index),
+      // The commit index is not synced, so a crash can leave it behind the store.
       committed_(std::max(initial->hard_state.commit, initial->applied)),
       applying_(initial->applied),
       applied_(initial->applied) {
@@ -30,6 +31,7 @@ Log::Log(const CoreOptions& options, InitialState* initial)
     Push(std::move(entry));
   }
   MS_CHECK_MSG(committed_ <= last_, "the log ends before the commit index: entries are lost");
+  // Push() has counted every entry as new, but all are durable and some are committed.
   uncommitted_bytes_ = 0;
   for (Index i = committed_.Next(); i <= last_; i = i.Next()) {
     uncommitted_bytes_ += At(i).data.size();
@@ -71,6 +73,8 @@ EntryId Log::LastNotAbove(Index index, Term term) const {
     }
     index = run->index.Prev();
   }
+  // Of the compacted entries, only the last has a known term. An earlier one may still match, so it
+  // is returned with the term 0. No index precedes 0.
   if (index < compacted_.index) {
     return {Term(0), index};
   }
@@ -89,9 +93,12 @@ void Log::Push(Entry&& entry) {
   const Term before = *TermAt(last_);
   MS_CHECK_MSG(entry.term >= before, "the terms of the log entries decrease");
   last_ = last_.Next();
+  // The first entry starts a run even if it has the term of the compacted entry (I4).
   if (entry.term != before || term_runs_.empty()) {
     term_runs_.push_back({entry.term, last_});
   }
+  // At startup, applied entries are pushed too. Listing one would keep this member from
+  // campaigning.
   if (entry.is_conf_change() && last_ > applied_) {
     conf_changes_.push_back(last_);
   }
@@ -180,6 +187,9 @@ void Log::Restore(const SnapshotMeta& meta) {
   tail_bytes_ = 0;
   uncommitted_bytes_ = 0;
   unpersisted_bytes_ = 0;
+  // The snapshot counts as persisted before it is durable. That is safe, because Core neither
+  // acknowledges it nor campaigns until then. As in TruncateFrom(), an unfinished write of the old
+  // log must not make new entries with the same indexes look durable.
   last_ = committed_ = applying_ = persisted_ = in_progress_ = meta.index;
   for (Write& write : writes_) {
     write.last = meta.index;
@@ -210,9 +220,12 @@ void Log::Persisted(uint64_t seq) {
 }
 
 void Log::Trim() {
+  // First evict the entries that were handed out to be applied. Only a lagging follower needs them.
   if (tail_bytes_ > tail_bytes_max_) {
     TrimTo(tail_bytes_max_ / 2, std::min({committed_, persisted_, applying_}));
   }
+  // The entries that wait to be applied will certainly have to be read back, so they stay until
+  // both limits are exceeded. Without this step, a slow store would let them use up the memory.
   if (tail_bytes_ > std::max(tail_bytes_max_, apply_bytes_max_)) {
     TrimTo(apply_bytes_max_ / 2, std::min(committed_, persisted_));
   }
@@ -248,6 +261,7 @@ std::vector<Entry> Log::BeginApply() {
   const Index limit = ApplicableTo();
   const size_t budget = budget_left();
   size_t bytes = 0;
+  // The last entry may exceed the budget, or an entry above the limit could never be applied.
   for (Index i = applying_.Next(); i <= limit && bytes < budget; i = i.Next()) {
     out.push_back(At(i));
     bytes += out.back().cost_bytes();
@@ -264,7 +278,8 @@ std::vector<Entry> Log::BeginApply() {
 std::optional<LogRequest> Log::NeededForApply(MemberId self) const {
   // Delay the WAL read if it would be tiny. The entries being applied may total at most
   // `apply_bytes_max_` bytes, so a read can fetch only the remainder, budget_left(). While entries
-  // are being applied, wait until that remainder is at least a quarter of the limit.
+  // are being applied, wait until that remainder is at least a quarter of the limit. That is a
+  // round choice between many small reads and a store that runs out of work.
   const bool worth_it = apply_batches_.empty() || budget_left() >= apply_bytes_max_ / 4;
   const bool next_is_evicted = applying_.Next() < memory_begin();
   const bool may_apply_more = applying_ < ApplyLimit() && budget_left() > 0;
@@ -306,6 +321,7 @@ void Log::AppliedTo(Index index) {
 
 void Log::SkipTo(Index index) {
   MS_CHECK_LE(index, committed_);
+  // The skipped entries use no memory, so they take nothing from the budget.
   if (index > applying_) {
     RecordApplying(index, 0);
   }
@@ -318,6 +334,7 @@ std::vector<Entry> Log::Read(Index from, size_t bytes_max) const {
   for (auto at = entries_.begin() + static_cast<ptrdiff_t>(from - memory_begin());
        at != entries_.end(); ++at) {
     bytes += at->data.size();
+    // An entry above the limit is returned alone, or it could never be replicated.
     if (!out.empty() && bytes > bytes_max) {
       break;
     }

@@ -12,7 +12,8 @@
 // Invariants  I1 compacted <= applying <= committed <= last, and applied <= applying. While the
 //                store is installing a received snapshot, compacted is ahead of applied.
 //             I2 compacted <= persisted <= in_progress <= last.
-//             I3 All entries after min(committed, persisted) are in memory.
+//             I3 All entries after min(committed, persisted) are in memory. An entry that is not
+//                durable cannot be read back, and one that is not committed may be replaced.
 //             I4 The term runs (ranges of entries with the same term) ascend in term and index, and
 //                cover (compacted, last].
 // Threads     Log is not thread-safe. Only the Core that owns it uses it.

@@ -10,6 +10,7 @@ namespace mainstay::raft {
 
 StatusOr<ConfState> Core::ApplyConfChange(Index index, const ConfChange& change) {
   // A snapshot can have replaced the configuration while this entry waited for the applier.
+  // Applying the older change on top of it could bring back a removed member, for example.
   if (index > config_index_) {
     MS_ASSIGN_OR_RETURN(ConfState config, ChangeConfState(config_, change));
     config_index_ = index;
@@ -23,15 +24,19 @@ void Core::SetConfig(ConfState config) {
   config_ = std::move(config);
   if (was_placed && OwnDirectory().standing == Standing::kRecovering) {
     // The place has moved to another directory, which has acknowledged entries for this member. The
-    // member stops, and recovers under a new directory ID at its next start (see places.cc).
+    // member stops, and recovers under a new directory ID at its next start (see places.cc). A
+    // directory that was not placed must go on: a new one applies the entries that name its
+    // predecessor while it catches up.
     conflict_ = Conflict::kLogIsOlder;
   }
+  // Only a leader tracks the progress of the members.
   if (role_ != Role::kLeader) {
     return;
   }
   if (!IsVoter(options_.id) || OwnDirectory().standing == Standing::kRecovering) {
     // Step down, because the new configuration has removed this leader, made it a learner or given
-    // its place to another directory (Raft paper 6).
+    // its place to another directory (Raft paper 6). Its heartbeats would otherwise keep the voters
+    // from electing one of themselves.
     BecomeFollower(term_, kNoMember);
     return;
   }
@@ -62,7 +67,7 @@ Progress Core::NewProgress() const {
   // Treat a new member as active, so that check-quorum does not depose the leader before that
   // member has had a chance to respond.
   out.recent_active = true;
-  out.pending_send = PendingSend::kAlways;
+  out.pending_send = PendingSend::kAlways;  // Probe now, and not only after the next heartbeat.
   return out;
 }
 

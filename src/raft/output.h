@@ -36,7 +36,9 @@ struct Proposal {
   Index checked_at{};
 };
 
-// Adds `proposal` to the kProp message `forward`.
+// Adds `proposal` to the kProp message `forward`. A message has only one `checked_at`, so it keeps
+// the oldest. The leader may then refuse a change needlessly, but never accepts one whose check is
+// outdated.
 inline void AddProposal(Message& forward, Proposal proposal) {
   forward.entries.push_back({.type = proposal.type, .data = std::move(proposal.data)});
   if (proposal.checked_at != Index(0) &&
@@ -181,15 +183,21 @@ struct CoreOptions {
   // If true, a leader steps down when it loses contact with a quorum (Raft thesis 6.2). Followers
   // also ignore vote requests while they hear from a leader (Raft thesis 4.2.3).
   bool check_quorum = true;
-  // The maximum payload of one kApp message. A single larger entry is still sent.
+  // The maximum payload of one kApp message. A single larger entry is still sent. Larger messages
+  // would delay the messages behind them. The default is etcd's.
   size_t message_bytes_max = 1 << 20;
-  // The maximum number and total payload of unacknowledged kApp messages to one follower.
+  // The maximum number and total payload of unacknowledged kApp messages to one follower. They keep
+  // a slow follower from filling the transport's queues. Lower limits would reduce the throughput
+  // on a link with long round trips. The count is etcd's, and the size is a round choice.
   size_t inflight_count_max = 512;
   size_t inflight_bytes_max = 64 << 20;
   // A leader drops proposals while the payload of its uncommitted entries would exceed this size.
+  // Those entries cannot be evicted, so a leader without a quorum would otherwise run out of
+  // memory.
   size_t uncommitted_bytes_max = 256 << 20;
   // The maximum total size of the recent log entries that stay cached in memory after they are
-  // durable. When the cache exceeds this size, it shrinks to half this size.
+  // durable. When the cache exceeds this size, it shrinks to half this size. A larger cache would
+  // spare a lagging follower more reads from the WAL, at the cost of memory.
   size_t tail_bytes_max = 4 << 20;
   // The maximum total size of the entries that Core has handed out in Output::committed and that
   // are not applied yet. Further committed entries wait in memory. If those waiting entries also

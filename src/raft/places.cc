@@ -80,6 +80,7 @@ bool Core::HoldsPlace(MemberId id, const Directory& directory) const {
   return place->directory == directory.id && (!place->reserved || knows_of_assignment);
 }
 
+// An invalid change is refused when it is applied, so it leaves the voters as they are.
 Voters Core::VotersAfter(const Entry& change) const {
   const ConfChange decoded = DecodeChangeOf(change).value_or(ConfChange());
   return ChangeConfState(config_, decoded).value_or(config_).voters;
@@ -100,6 +101,7 @@ bool Core::MayChangeVotersTo(const Voters& voters) const {
          2 * std::ranges::count_if(voters, holds) > std::ssize(voters);
 }
 
+// This equals HoldsPlace(), except that tests can plant a bug in the counting alone.
 bool Core::Counts(MemberId id, const Directory& directory) const {
   MS_PLANT(kCountAnyDirectory, return true);
   return HoldsPlace(id, directory);
@@ -126,7 +128,8 @@ bool Core::MayFollow(const Message& message) {
     return true;
   }
   // Only a heartbeat proves that the leader has no directory ID, because an append message can lose
-  // the ID on its way (see Message::directory).
+  // the ID on its way (see Message::directory). The conflict stops this member, which could never
+  // recover under that leader.
   if (message.type == MessageType::kHeartbeat) {
     conflict_ = Conflict::kLeaderLacksPlaces;
   }
@@ -170,7 +173,8 @@ bool Core::MayVoteFor(const Message& request) const {
 }
 
 // The configuration changes before the store has applied the entry or installed the snapshot that
-// carries it. The recovery lasts until then, because its end removes the marker from the disk.
+// carries it. The recovery lasts until then, because its end removes the file that records the loss
+// of data. After a crash, the member would otherwise know neither of its loss nor of its place.
 void Core::MaybeFinishRecovery() {
   if (RecordedPlace(options_.id) == Place{options_.directory} && log_.applied() >= config_index_) {
     recovering_ = false;
@@ -185,6 +189,7 @@ Progress* Core::AcceptResponse(const Message& response) {
   if (progress == nullptr) {
     return nullptr;
   }
+  // Before the first response, `directory` is unknown, and the Progress has nothing to inherit.
   const bool has_responded = progress->catch_up_to.has_value();
   if (has_responded && progress->directory.id != response.directory.id) {
     // B and B' can run at once on two hosts. If each response of B' reset the Progress, the
@@ -198,6 +203,8 @@ Progress* Core::AcceptResponse(const Message& response) {
     // I4: With the match index of B, B' would count for entries that it does not have.
     *progress = NewProgress();
   }
+  // The goal stays fixed. Under steady writes, a directory might never reach the current commit
+  // index.
   progress->catch_up_to = progress->catch_up_to.value_or(log_.committed());
   progress->recent_active = true;
   if (std::exchange(progress->directory, response.directory) != response.directory) {
@@ -225,7 +232,10 @@ std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) cons
   const Directory& directory = progress.directory;
   if (id == options_.id) {
     // The record is of use only to a peer that knows directory IDs. A leader that is alone, or
-    // among etcd members, therefore appends no entry for it.
+    // among etcd members, therefore appends no entry for it. An existing record is kept up to date,
+    // or it would displace this leader once a voter joins. The leader needs no reservation: another
+    // directory can be recorded for it only if it is the only voter, and then no other majority
+    // exists.
     const bool needed = place || std::ranges::any_of(progress_, [](const auto& peer) {
                           return peer.second.directory.id != 0;
                         });
@@ -252,6 +262,7 @@ std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) cons
   // from before both moves, and a term could have two leaders.
   const bool has_caught_up = progress.match() >= *progress.catch_up_to;
   // A former holder is about to learn of its loss. It then stops, and returns with a new ID.
+  // Reserving the place for it would only stop the current holder from counting.
   const bool is_former_holder = directory.standing == Standing::kPlaced;
   return has_caught_up && !is_former_holder ? Place{directory.id, /*reserved=*/true} : place;
 }

@@ -54,11 +54,15 @@ void Progress::Enter(ProgressState state) {
 }
 
 void Progress::BecomeProbe() {
-  // If a snapshot was just sent, assume that it arrived, and probe from the entry after it.
+  // If a snapshot was just sent, assume that it arrived, and probe from the entry after it. A probe
+  // from the old match index would need compacted entries, and cause another snapshot.
   const Index after_snapshot = pending_snapshot_.Next();
   const bool from_snapshot = state_ == ProgressState::kSnapshot;
   Enter(ProgressState::kProbe);
   next_ = from_snapshot ? std::max(match_.Next(), after_snapshot) : match_.Next();
+  // The messages after `match_` may be lost, and their commit index with them. If it still counted
+  // as sent, the follower would learn it only from the next heartbeat. A rejection has the same
+  // effect in MaybeDecrease().
   commit_sent_ = std::min(commit_sent_, match_);
 }
 
@@ -70,10 +74,12 @@ void Progress::BecomeReplicate() {
 void Progress::BecomeSnapshot(Index snapshot_index) {
   Enter(ProgressState::kSnapshot);
   pending_snapshot_ = snapshot_index;
+  // An acknowledgment above the snapshot may have arrived while it was created. Keep match < next.
   next_ = std::max(match_, snapshot_index).Next();
 }
 
 bool Progress::MaybeUpdate(Index index) {
+  // Responses can be delayed or reordered, and an old one must not lower the match index.
   if (index <= match_) {
     return false;
   }
@@ -96,10 +102,14 @@ bool Progress::MaybeDecrease(Index rejected, Index hint) {
     return true;
   }
   // Ignore a rejection of an outdated append message. In the probe state, the leader waits for the
-  // response to the probe, or to the question whether the probe has arrived.
+  // response to the probe, or to the question whether the probe has arrived. Acting on any other
+  // rejection would send the probe's entries once more for each message that was in flight.
   if (rejected != next_.Prev() && rejected != previous()) {
     return false;
   }
+  // The entry at `rejected` does not match, nor does any after `hint`. A rejected question names
+  // the end of the probe, and must not raise `next_`, which would skip the probe's entries. The
+  // entries up to `match_` are known to match, whatever the hint says.
   next_ = std::max(std::min({next_, rejected, hint.Next()}), match_.Next());
   probe_last_ = Index(0);
   commit_sent_ = std::min(commit_sent_, match_);
@@ -110,12 +120,15 @@ bool Progress::MaybeDecrease(Index rejected, Index hint) {
 void Progress::Sent(size_t count, size_t bytes, Index commit) {
   MS_CHECK(!paused());
   const Index last = next_.Prev() + count;
+  // A follower commits only up to the last entry of the message, so the rest must be sent again.
   commit_sent_ = std::max(commit_sent_, std::min(commit, last));
   if (state_ == ProgressState::kProbe) {
+    // The question whether a probe has arrived has no entries, and must not erase the probe's end.
     probe_last_ = std::max(probe_last_, last);
     paused_ = true;
     return;
   }
+  // An empty message takes no room in the window, so it can be sent even when the window is full.
   if (count > 0) {
     next_ = last.Next();
     window_.Add(last, bytes);
@@ -126,6 +139,7 @@ void Progress::Sent(size_t count, size_t bytes, Index commit) {
   paused_ = window_.full();
 }
 
+// Forgets the snapshot first, or BecomeProbe() would assume that it has arrived.
 void Progress::SnapshotFailed() {
   pending_snapshot_ = Index(0);
   BecomeProbe();

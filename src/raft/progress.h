@@ -3,7 +3,8 @@
 //
 // - Probe: the leader does not know where the two logs match. It sends one append message, and then
 //   waits for a response to that message or to a heartbeat. After a heartbeat, it only asks
-//   whether the entries have arrived. It sends them again if the follower says no.
+//   whether the entries have arrived. It sends them again if the follower says no. Repeating them
+//   after every heartbeat would fill a slow link with copies.
 // - Replicate: the logs are known to match. Appends are pipelined, up to the in-flight window.
 // - Snapshot: a snapshot is being sent, and appends are paused.
 //

@@ -10,6 +10,8 @@ namespace mainstay::raft {
 
 Index MajorityIndex(const Voters& voters, MatchOf match) {
   MS_CHECK(!voters.empty());
+  // This runs for every acknowledgment. Up to 8 voters, which covers usual clusters, need no
+  // allocation.
   absl::InlinedVector<Index, 8> matches;
   for (MemberId id : voters) {
     matches.push_back(match(id));

@@ -20,9 +20,11 @@ void Core::FlushReads() {
   if (role_ == Role::kLeader) {
     StartLeaderRound();
   } else if (leader_ != kNoMember) {
+    // A follower's own commit index may be outdated. The leader's response supplies the read index.
     reads_.Start(Index(0));
     RequestReadIndex();
   } else {
+    // Nobody can confirm the reads. The driver decides whether they are tried again.
     FailReads(ReadOutcome::kNoLeader);
   }
 }
@@ -37,6 +39,7 @@ void Core::StartLeaderRound() {
   }
   reads_.Start(log_.committed());
   MS_PLANT(kReadWithoutQuorum, return FinishRound());
+  // The only voter is a quorum by itself, and might wait forever for a heartbeat response.
   if (IsOnlyVoter()) {
     FinishRound();
   } else {
@@ -44,6 +47,8 @@ void Core::StartLeaderRound() {
   }
 }
 
+// A response counts for all earlier rounds, so no round can have a quorum before the oldest one.
+// The leader sends itself no heartbeat, and counts without one.
 void Core::MaybeFinishRound() {
   while (!reads_.rounds().empty()) {
     std::map<MemberId, bool> acks = reads_.rounds().front().acks;
@@ -61,6 +66,8 @@ void Core::FinishRound() {
     read_results_.push_back({.token = token, .outcome = ReadOutcome::kOk, .index = round.index});
   }
   for (RemoteRead& remote : round.remotes) {
+    // As in etcd, a request and its response carry the request's ID as the data of their only
+    // entry.
     Message response = Make(MessageType::kReadIndexResp, remote.from);
     response.index = round.index;
     response.entries.resize(1);
@@ -77,7 +84,8 @@ void Core::RequestReadIndex() {
 }
 
 // Repeats a follower's request, because the request or its response may have been lost. The ID must
-// be new. An etcd leader may use it in heartbeats, and would take old responses for new ones.
+// be new. Before version 3.7, an etcd leader uses it in its heartbeats, and would take late
+// responses to the first request as a confirmation of the second.
 void Core::RepeatReadIndex() {
   if (role_ == Role::kFollower && leader_ != kNoMember && !reads_.rounds().empty()) {
     reads_.NextId();
@@ -87,6 +95,7 @@ void Core::RepeatReadIndex() {
 
 void Core::TickReads() {
   reads_.Tick();
+  // A leader needs no such timer, because each of its regular heartbeats repeats the newest ID.
   if (reads_.age_ticks() >= RetryTicks()) {
     RepeatReadIndex();
   }
@@ -99,12 +108,14 @@ void Core::FailReads(ReadOutcome outcome) {
 }
 
 void Core::HandleReadIndex(Message&& message) {
+  // A request without an entry has no ID, so its sender could not match a response to it.
   if (!message.entries.empty()) {
     reads_.AddRemote({message.from, std::move(message.entries[0].data)}, kRemoteReadsMax);
   }
 }
 
 void Core::HandleReadIndexResponse(const Message& message) {
+  // Without an ID, the response may belong to an earlier request, whose index is too old.
   if (message.entries.empty()) {
     return;
   }

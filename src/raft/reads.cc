@@ -10,6 +10,7 @@
 namespace mainstay::raft {
 
 bool ReadRounds::AddRemote(RemoteRead read, size_t count_max) {
+  // Followers repeat their requests, which would pile up on a leader that cannot reach a quorum.
   if (remote_count_ >= count_max) {
     return false;
   }
@@ -29,6 +30,7 @@ size_t ReadRounds::pending() const {
 void ReadRounds::Start(Index index) {
   MS_CHECK(ready());
   NextId();
+  // Each permission is good for one round. Otherwise every later read could start its own round.
   may_overlap_ = false;
   rounds_.push_back({last_id_, index, std::exchange(tokens_, {}), std::exchange(remotes_, {}), {}});
 }
@@ -40,6 +42,8 @@ void ReadRounds::NextId() {
 }
 
 size_t ReadRounds::CoveredBy(const Buffer& context) const {
+  // A heartbeat that was sent while no round was in progress has no ID. Its response confirms
+  // nothing, because it may predate the reads.
   if (context.size() != sizeof last_id_) {
     return 0;
   }

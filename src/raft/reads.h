@@ -65,7 +65,9 @@ class ReadRounds {
   int64_t age_ticks() const { return age_ticks_; }
   void Tick() { ++age_ticks_; }
 
-  // Lets the next round start before the rounds in progress have ended.
+  // Lets the next round start before the rounds in progress have ended. By default it waits, so
+  // that more reads share one round of heartbeats. The driver calls this when a round is slow,
+  // because a waiting read would otherwise take up to two round trips.
   void AllowOverlap() { may_overlap_ = true; }
   // Returns true if reads are queued, and wait for AllowOverlap() or for the end of all rounds.
   bool held() const { return waiting() && !rounds_.empty() && !may_overlap_; }

@@ -22,7 +22,8 @@ size_t PayloadBytes(const std::vector<Entry>& entries) {
 }
 
 // Returns true if the entries of an append message are well formed. Their indexes must be
-// consecutive, and their terms must neither decrease nor exceed the sender's term.
+// consecutive, and their terms must neither decrease nor exceed the sender's term. Log asserts this
+// order, so a malformed message would otherwise abort the process.
 bool AreInOrder(const Message& append) {
   EntryId before{append.log_term, append.index};
   for (const Entry& entry : append.entries) {
@@ -54,9 +55,11 @@ void Core::TickLeader() {
       return;
     }
     for (auto& [id, progress] : progress_) {
-      // A successor that has failed to take over must respond again before it is chosen again.
+      // A successor that has failed to take over may be frozen. It must respond again before it is
+      // reported as active, or the next transfer would choose it again.
       progress.was_active = std::exchange(progress.recent_active, false) && id != transferee_;
     }
+    // Abandon an unfinished transfer, because it blocks all proposals.
     transferee_ = kNoMember;
   }
   if (heartbeat_elapsed_ >= options_.heartbeat_ticks) {
@@ -69,6 +72,7 @@ void Core::TickLeader() {
   }
 }
 
+// Returns the successor with the best chance, because voters refuse a log that is behind their own.
 MemberId Core::MostUpToDateVoter() const {
   Voters others = config_.voters;
   EraseMember(&others, options_.id);
@@ -76,6 +80,7 @@ MemberId Core::MostUpToDateVoter() const {
   return std::ranges::max(others, {}, [this](MemberId id) { return FindMatch(id); });
 }
 
+// A displaced directory does not count, because its responses cannot commit anything.
 bool Core::QuorumActive() const {
   std::map<MemberId, bool> active;
   for (const auto& [id, progress] : progress_) {
@@ -93,7 +98,11 @@ void Core::BroadcastHeartbeat() {
     // Cap the heartbeat's commit index at the follower's match index. Beyond the match index, the
     // follower may hold stale entries from an old leader, which must not be committed.
     heartbeat.commit = std::min(progress.match(), log_.committed());
+    // The match index is valid only for the directory that has acknowledged it (see
+    // HandleHeartbeat()).
     heartbeat.to_directory = progress.directory.id;
+    // Every heartbeat carries the newest read ID, so that a lost one does not leave the reads
+    // waiting.
     if (!reads_.rounds().empty()) {
       heartbeat.context = ReadRounds::ContextOf(reads_.last_id());
     }
@@ -144,7 +153,7 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
     const Index checked_at = proposals[i].checked_at;
     // Two removals can each keep the quorum alone and lose it together. So a change is refused if
     // its proposer has checked it before the previous change. As in etcd, it becomes an empty
-    // entry.
+    // entry. A `checked_at` of 0 asks for no such test, as in a proposal from etcd.
     const bool check_is_current = checked_at == Index(0) || checked_at >= pending_conf_index_;
     if (ConfChangeFits(entries[i]) && check_is_current) {
       pending_conf_index_ = first + i;
@@ -160,7 +169,9 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
 }
 
 // Returns true if the leader may append the configuration change in `entry`. Only one change may be
-// pending at a time, so that the old and new majorities overlap (Raft thesis 4.1).
+// pending at a time, so that the old and new majorities overlap (Raft thesis 4.1). A change that
+// does not decode could be committed, but no member could apply it. A change that keeps the voters
+// is always allowed, because a change of places is how a displaced voter comes to count again.
 bool Core::ConfChangeFits(const Entry& entry) const {
   if (!DecodeChangeOf(entry).ok() || pending_conf_index_ > log_.applied()) {
     return false;
@@ -207,15 +218,19 @@ void Core::FlushPeer(MemberId id, Progress* progress) {
 }
 
 bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
+  // While a WAL read or a snapshot is being prepared, going on would request it a second time.
   if (progress->paused() || progress->log_requested || progress->snapshot_requested) {
     return false;
   }
   const Index previous = progress->next().Prev();
+  // An append message must name the term of the entry before it, and that entry is compacted.
   if (!log_.TermAt(previous)) {
     RequestSnapshot(id, progress);
     return false;
   }
   const bool replicating = progress->state() == ProgressState::kReplicate;
+  // With a full window or an unanswered probe, more entries would only queue up behind those in
+  // flight. An empty message still finds out whether they have arrived.
   bool entries_ready = progress->next() <= log_.last_index() && !progress->window().full() &&
                        !progress->probe_in_flight();
   if (entries_ready && progress->next() < log_.memory_begin()) {
@@ -232,6 +247,9 @@ bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
     SendEntries(id, progress, log_.Read(progress->next(), options_.message_bytes_max));
     return true;
   }
+  // Without a message of its own, a new commit index would wait for the next heartbeat, and so
+  // would the follower's clients. The follower can commit only up to `previous`, and only if its
+  // log matches, which is unknown during a probe.
   const bool commit_news =
       replicating && progress->commit_sent() < std::min(log_.committed(), previous);
   if (even_empty || commit_news) {
@@ -252,6 +270,7 @@ void Core::SendEntries(MemberId id, Progress* progress, std::vector<Entry>&& ent
 
 void Core::RequestLogRead(MemberId id, Progress* progress) {
   // One read fetches up to four messages. More would save trips to the WAL, but hold more memory.
+  // Entries beyond the free part of the window could not be sent, and would be read again.
   progress->log_requested = true;
   log_requests_.push_back(
       {.reader = id,
@@ -283,7 +302,8 @@ void Core::LoadedForPeer(const LogRequest& request, std::vector<Entry>&& entries
   if (!still_next || !may_send) {
     return;
   }
-  // A compaction during the read may have removed the entry that an append message must name.
+  // A compaction during the read may have removed the entry that an append message must name. An
+  // empty result means that the WAL could not be read. Only a snapshot helps in either case.
   if (entries.empty() || !log_.TermAt(request.first.Prev())) {
     RequestSnapshot(request.reader, progress);
     return;
@@ -360,7 +380,8 @@ void Core::HandleRejection(const Message& message, Progress* progress) {
   // The follower rejected an append, so choose an earlier index to try. Its response says that its
   // entries up to `reject_hint` have terms of at most `log_term`. The leader's entries with higher
   // terms cannot match those entries, so skip them. The search then takes about one round trip per
-  // term instead of one per entry (Raft paper 5.3).
+  // term instead of one per entry (Raft paper 5.3). A `log_term` of 0 means that the follower does
+  // not know the term, so it rules out no entry.
   Index hint = message.reject_hint;
   if (message.log_term > Term(0)) {
     hint = log_.LastNotAbove(hint, message.log_term).index;
@@ -384,10 +405,13 @@ void Core::HandleHeartbeatResponse(const Message& message) {
   if (behind && !std::exchange(progress->retried, true)) {
     // Send another append message, even an empty one, because the follower may be behind and
     // earlier messages may have been lost. If the follower lacks entries, its rejection makes the
-    // leader resend them. Once per heartbeat interval is enough, however many reads there are.
+    // leader resend them. Once per heartbeat interval is enough, however many reads there are. A
+    // follower in the probe state gets one even if it has all entries, because only a response ends
+    // that state.
     progress->Resume();
     Raise(&progress->pending_send, PendingSend::kAlways);
   }
+  // A displaced directory may have forgotten a later term, and would confirm a deposed leader.
   if (Counts(message.from, message.directory) && reads_.Ack(message.from, message.context)) {
     MaybeFinishRound();
   }
@@ -423,6 +447,8 @@ void Core::TransferLeader(MemberId to) {
 
 void Core::HandleTransfer(MemberId to) {
   Progress* progress = FindProgress(to);
+  // A repeated request must not restart the timer, or proposals could stay blocked forever. A
+  // request for another eligible member ends the transfer in progress, as in etcd.
   if (!MaySucceed(to) || to == transferee_) {
     return;
   }
@@ -439,6 +465,8 @@ void Core::HandleTransfer(MemberId to) {
 }
 
 void Core::MaybeFinishTransfer(MemberId id, const Progress& progress) {
+  // A successor that lacks entries could lose the election, after its new term has deposed this
+  // leader.
   if (id == transferee_ && progress.match() == log_.last_index()) {
     Send(Make(MessageType::kTimeoutNow, id));
   }
@@ -464,7 +492,9 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
   if (progress->snapshot_requested) {
     // Core has asked its caller to create a snapshot for this peer, but has not received it through
     // SendSnapshot() yet. If `ok` is false, the caller could not create the snapshot, so clear the
-    // request. The peer's next heartbeat response then triggers a new request.
+    // request. The peer's next heartbeat response then triggers a new request. If `ok` is true, the
+    // report concerns an earlier snapshot, and the request stays. The pause keeps a failing request
+    // from being repeated in a busy loop.
     progress->snapshot_requested = ok;
     progress->Pause();
   } else if (progress->state() == ProgressState::kSnapshot) {
@@ -479,7 +509,8 @@ void Core::ReportSnapshot(MemberId peer, bool ok) {
 void Core::ReportUnreachable(MemberId peer) {
   Progress* progress = FindProgress(peer);
   // Append messages in flight to the peer were probably lost. Stop pipelining, and probe to find
-  // out which entries the peer has.
+  // out which entries the peer has. The snapshot state is left to ReportSnapshot(), or a second
+  // snapshot would start beside the first. The leader's own Progress is never probed.
   if (progress != nullptr && progress->state() == ProgressState::kReplicate &&
       peer != options_.id) {
     progress->BecomeProbe();
@@ -493,6 +524,7 @@ void Core::ReportRelayed(MemberId peer, bool relayed) {
 }
 
 void Core::ReportConnected(MemberId peer) {
+  // Messages on the previous connection may be lost. Repeating them now saves waiting for a timer.
   if (peer == leader_) {
     RepeatReadIndex();
   }
@@ -541,7 +573,8 @@ void Core::HandleAppend(Message&& message) {
   if (message.index < log_.committed()) {
     // The message starts below this member's commit index. Ignore its entries and acknowledge the
     // commit index, so that the leader continues from there. This is safe because a leader's log
-    // contains every committed entry (Leader Completeness).
+    // contains every committed entry (Leader Completeness). Comparing the entries could fail,
+    // because this member may have compacted them.
     response.index = log_.committed();
     SendAfterPersist(std::move(response));
     return;
@@ -564,6 +597,8 @@ void Core::HandleAppend(Message&& message) {
     }
     return;
   }
+  // The hint skips the entries whose terms are too high to match (see HandleRejection()). A
+  // rejection promises nothing, so it need not wait for the WAL.
   const EntryId hint = log_.LastNotAbove(message.index, message.log_term);
   response.index = message.index;
   response.reject = true;
@@ -576,7 +611,8 @@ void Core::HandleHeartbeat(const Message& message) {
   acknowledged_ = {};
   // A commit index that was meant for another directory of this member says nothing about this log.
   // Up to that index, this log may hold other entries, which would be applied without being
-  // committed.
+  // committed. If the leader or this member has no directory ID, there is nothing to compare, and
+  // the index is trusted as in etcd.
   const bool is_for_other = message.directory.id != 0 && options_.directory != 0 &&
                             message.to_directory != options_.directory;
   const Index commit = is_for_other ? Index(0) : message.commit;
@@ -599,6 +635,8 @@ void Core::HandleSnapshot(Message&& message) {
   }
   const bool restored = Restore(*std::move(message.snapshot));
   Message response = Make(MessageType::kAppResp, message.from);
+  // Respond even to an unused snapshot, so that the leader resumes its appends. Only the committed
+  // entries are then known to match the leader's log.
   response.index = restored ? log_.last_index() : log_.committed();
   SendAfterPersist(std::move(response));
 }
@@ -609,18 +647,22 @@ bool Core::Restore(Snapshot&& snapshot) {
   if (meta.index <= log_.committed()) {
     return false;
   }
-  // As in etcd, refuse a snapshot that lacks this member, such as one from before it was added.
+  // Refuse a snapshot that lacks this member, such as one from before it was added. This only
+  // mirrors a defensive check in etcd. An invalid configuration would break the counting of
+  // majorities.
   StatusOr<ConfState> config = CheckedConfState(meta.conf_state);
   if (!config.ok() || !IsMember(*config, options_.id)) {
     return false;
   }
   // If the log already contains the snapshot's last entry, ignore the snapshot and only advance the
-  // commit index. By Raft's Log Matching property, the log also has all earlier entries.
+  // commit index. By Raft's Log Matching property, the log also has all earlier entries. Installing
+  // the snapshot would discard the later entries, which this member may have acknowledged.
   if (log_.Matches(meta.id())) {
     log_.CommitTo(meta.index);
     return false;
   }
   log_.Restore(meta);
+  // The snapshot includes the entries that were read back, or are being read, to be applied.
   loaded_.clear();
   apply_log_requested_ = false;
   config_index_ = meta.index;

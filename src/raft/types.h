@@ -46,6 +46,8 @@ struct Entry {
   // a fixed overhead.
   size_t cost_bytes() const { return data.size() + kOverheadBytes; }
   friend bool operator==(const Entry&, const Entry&) = default;
+  // A rough allowance for the term, the index and the type. Without it, any number of empty entries
+  // would fit in a limit.
   static constexpr size_t kOverheadBytes = 24;
 };
 
@@ -99,7 +101,8 @@ struct Directory {
 struct ConfState {
   std::vector<MemberId> voters{};
   std::vector<MemberId> learners{};
-  // raftpb has no such field, so codec.h encodes it only in the extension of a kSnap message.
+  // raftpb has no such field, so codec.h encodes it only in a kSnap message, in a field that etcd
+  // skips.
   Places places{};
   friend bool operator==(const ConfState&, const ConfState&) = default;
 };
