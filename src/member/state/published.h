@@ -47,6 +47,8 @@ class Published {
   static constexpr size_t kWords = sizeof(T) / sizeof(uint64_t);
   using Words = std::array<uint64_t, kWords>;
   std::atomic<uint64_t> version_{0};  // It is odd while Set() is running.
+  // The words are atomic, because a reader may copy them during a Set(), which would otherwise be a
+  // data race.
   std::array<std::atomic<uint64_t>, kWords> words_{};
 };
 

@@ -38,8 +38,9 @@ struct PendingProposal {
   // The field protects decisions that only the leader may make, such as expiring a lease. Without
   // it, a deposed leader would forward its outdated decisions to the new leader.
   Term only_term = {};
-  // Identifies the client's connection, for fair scheduling. It is 0 for the member's own proposals,
-  // which never wait behind clients' writes.
+  // Identifies the client's connection, for fair scheduling. It is 0 for the member's own
+  // proposals. They never wait behind clients' writes, so that a flood cannot hold back a lease
+  // expiry or a compaction.
   uint64_t connection = 0;
   int64_t work_bytes = 0;               // See Proposal::work_bytes.
   int64_t store_bytes_max = INT64_MAX;  // Follows from Proposal::growth_bytes_max.
@@ -99,8 +100,8 @@ struct WalItem {
   };
   std::optional<Install> install;
   // If set, a snapshot record is written to the WAL. The store must already be durable up to the
-  // record's index. Afterwards, the WAL segments that hold only entries below `release_below` may
-  // be deleted.
+  // record's index, or a crash could lose entries that are in neither the store nor the WAL.
+  // Afterwards, the WAL segments that hold only entries below `release_below` may be deleted.
   std::optional<raft::SnapshotMeta> snapshot_record;
   Index release_below;
 };

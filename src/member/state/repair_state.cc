@@ -16,7 +16,8 @@ void RepairState::Advance(RepairEvent event) {
   switch (event) {
     case kStoreDiverged:
     case kStoreUnreadable:
-      // The cause is stored first, because readers take no lock and look at the phase first.
+      // The cause is stored first, because readers take no lock and look at the phase first. In the
+      // other order, store_diverged() could return the cause of an earlier repair.
       diverged_.store(event == kStoreDiverged);
       MS_CHECK(move(store_, kServing, kFenced));
       break;
@@ -34,7 +35,9 @@ void RepairState::Advance(RepairEvent event) {
       MS_CHECK(move(store_, kSwitching, kSwitched));
       break;
     case kStoreInstalled:
-      // Such a snapshot can end the repair early, but not while the wal thread switches the store.
+      // A snapshot from the leader can end the repair early. In kSwitching, however, the wal thread
+      // is making the fetched store current on disk, and the member would serve another store than
+      // the one that it restarts from.
       MS_CHECK(store() != kServing && store() != kSwitching);
       store_.store(kServing);
       break;

@@ -15,14 +15,15 @@
 //    kSwitched    kStoreInstalled   apply thread  The member serves clients again.
 //
 //    Log phase    Event              Raised by    Effect
-//    kComplete    kLogLost           LogRepair    The member does not count (raft/places.cc).
+//    kComplete    kLogLost           LogRepair    Its votes and acknowledgments do not count.
 //    kMissing     kLogCaughtUp       raft thread  The member holds its place again.
 //    kCaughtUp    kLogMarkerRemoved  LogRepair    The member may serve clients.
 //
 // The order of the store phases matters. Clients are refused first, so that none reads wrong data.
 // The leadership ends before the applier stops, because a leader that applies nothing could not
 // expire leases. The applier stops before the new store is loaded, so that the old store cannot
-// move past the index of its replacement.
+// move past the index of its replacement. A marker file keeps a lost log known across a restart,
+// and kLogMarkerRemoved reports its deletion.
 //
 // An ordinary Raft snapshot from the leader also replaces the store, so kStoreInstalled may occur
 // before kSwitched.

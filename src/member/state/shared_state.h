@@ -110,7 +110,8 @@ struct SharedState {
   // Returns true if a linearizable read may use the store's current view directly, without the
   // ReadIndex protocol. That is safe if this member is the leader and the only voter, and has
   // applied an entry of its own term. No other member can then have committed a write. Before that
-  // entry, the store may still lack writes that were acknowledged before a restart.
+  // entry, the store may still lack writes that were acknowledged before a restart. A faulty store
+  // is excluded, because it may return wrong data.
   bool ViewIsLinearizable() const {
     const uint64_t from = leadership.sole_voter_from().value();
     return from != 0 && repair.store_ok() && applied_index.load(std::memory_order_acquire) >= from;
@@ -136,7 +137,9 @@ struct SharedState {
   std::atomic<int64_t> revision{1};          // The latest revision that is visible to readers.
   std::atomic<int64_t> store_used_bytes{0};  // The store size that counts against the quota.
   std::atomic<uint64_t> installs{0};         // Number of snapshots installed since startup.
-  // See MemberActivity in member/server/server.h. EmergencyCompactor counts the second.
+  // The numbers of compactions and of emergency compactions, and the time of the last compaction.
+  // They are reported as MemberActivity (member/server/server.h). EmergencyCompactor counts the
+  // second.
   std::atomic<int64_t> compactions{0}, emergency_compactions{0};
   std::atomic<MonoTime> last_compaction{MonoTime(0)};
   // ---- Written by the timer thread of a shadow

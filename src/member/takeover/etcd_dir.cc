@@ -67,13 +67,15 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
     return absl::OkStatus();
   };
   StatusOr<snapshot::BoltReader> reader = snapshot::BoltReader::Open(*file);
+  // Skip the bucket "key". It is nearly all of the file, and the import reads it later.
   const Status read =
       reader.ok() ? reader->Walk([](std::string_view) { return absl::OkStatus(); }, visit, "key")
                   : reader.status();
   if (!read.ok()) {
     return Annotate(absl::StatusCode::kDataLoss, read, fmt::format("{}: ", path));
   }
-  // etcd stores the term since 3.5. Without it, the database cannot be matched to the WAL.
+  // etcd stores the term since 3.5. Without it, the database cannot be matched to the WAL. A
+  // database with index 0 has applied nothing, so it has no term in any version.
   if (head.applied.index > Index(0) && head.applied.term == Term(0)) {
     return FailedPrecondition(
         path + " was written by etcd 3.4 or older; upgrade the cluster to etcd 3.5 first");
@@ -84,7 +86,8 @@ StatusOr<DatabaseHead> ReadDatabaseHead(FileSystem& files, const std::string& pa
 
 // Returns the database that etcd itself would start from. etcd saves a snapshot from its leader as
 // <index>.snap.db, records it in the WAL, and only then renames it to `db`. After a crash in
-// between, `db` is older than the WAL's last snapshot, whose index is `snapshot`.
+// between, `db` is older than the WAL's last snapshot, whose index is `snapshot`. If the received
+// file is missing too, CheckLogFitsStore() refuses the outdated `db`.
 StatusOr<DatabaseHead> FindDatabase(FileSystem& files, const std::string& dir, Index snapshot) {
   MS_ASSIGN_OR_RETURN(DatabaseHead head, ReadDatabaseHead(files, dir + kEtcdDatabase));
   const std::string received = fmt::format("{}/{:016x}.snap.db", dir, snapshot.value());
@@ -125,6 +128,7 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
     }
     return absl::OkStatus();
   }
+  // A new leader appends an empty entry, which holds no request.
   if (entry.data.empty()) {
     return absl::OkStatus();
   }
@@ -133,6 +137,8 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
     return absl::OkStatus();
   }
   member::DecodedEntry request;
+  // A configuration change that gets here is a ConfChangeV2, which etcd never proposes. The member
+  // would meet any of these entries only after the takeover, when etcd can no longer be started.
   if (entry.is_conf_change() || !member::DecodeAnyEntry(entry.data.view(), &request) ||
       !request.supported) {
     return FailedPrecondition(fmt::format(
@@ -156,6 +162,8 @@ Status ReplayOnCluster(const raft::Entry& entry, membership::Cluster& cluster) {
 StatusOr<membership::View> ClusterAfter(const membership::View& before,
                                         std::span<const raft::Entry> entries,
                                         const member::Options& options) {
+  // The limit on learners decides whether the addition of a learner is valid. With another limit
+  // than the member's own, this replay could end with other members than the member will have.
   membership::Cluster cluster({.learners_max = options.learners_max});
   cluster.Adopt(before);
   for (const raft::Entry& entry : entries) {
@@ -164,9 +172,11 @@ StatusOr<membership::View> ClusterAfter(const membership::View& before,
   return *cluster.view();
 }
 
-// The v2 store has no name for a member that has not served yet, but the database has one if that
-// is an initial member. LineageGuard needs the name to suspect a member that was left out of a
-// restore.
+// Copies the names that `cluster` lacks from the database. After `etcdutl snapshot restore`, the v2
+// store has no name for an initial member that has not served yet, but the database has one. The
+// name is how Mainstay tells an initial member from one that was added later. Without it, a member
+// that still has its data from before the restore would be admitted as a new one, and could undo
+// the restore.
 void AddMissingNames(const membership::View& database, membership::View* cluster) {
   for (auto& [id, member] : cluster->members) {
     if (const membership::Member* const named = database.Find(id);
@@ -223,7 +233,9 @@ Status CheckMembers(const membership::View& cluster,
   const auto disagree = [](MemberId id) {
     return DataLoss(fmt::format("the database and the WAL disagree about member {:x}", id.value()));
   };
-  // Each member of the WAL's snapshot must still be a member, or must have been removed.
+  // Each member of the WAL's snapshot must still be a member, or must have been removed. Otherwise
+  // the database has missed its addition, and this member would count a quorum among too few
+  // voters.
   for (const MemberId id : known) {
     if (!cluster.members.contains(id) && !cluster.removed.contains(id)) {
       return disagree(id);
@@ -235,8 +247,9 @@ Status CheckMembers(const membership::View& cluster,
       known.insert(change.node_id);
     }
   }
-  // Each member must come from that snapshot or from a later entry. A voter never becomes a learner
-  // again, so such a member means that the database has missed a promotion.
+  // Each member must come from that snapshot or from a later entry. Otherwise the database has
+  // missed a removal, or belongs to another cluster. A voter never becomes a learner again, so such
+  // a member means that the database has missed a promotion.
   for (const auto& [id, member] : cluster.members) {
     if (!known.contains(id) ||
         (member.is_learner &&
@@ -254,20 +267,25 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   // Skip the version check if the cluster version is kClusterVersionMin ("3.0.0"). That value is
   // only a placeholder, which a new cluster uses until the versions of all members are known.
   const bool has_real_version = version && cluster.cluster_version != member::kClusterVersionMin;
+  // Members older than 3.5 crash on Mainstay's Raft entries. A cluster that is newer than
+  // kServerVersion may commit requests that Mainstay cannot apply.
   if (has_real_version &&
       (version < member::kEtcd35 || version > ParseServerVersion(member::kServerVersion))) {
     return FailedPrecondition(fmt::format(
         "the cluster runs etcd {}, and Mainstay takes over from 3.5, 3.6 and 3.7; {}",
         version->Short(), version < member::kEtcd35 ? "upgrade etcd first" : kNewerEtcdAdvice));
   }
-  // Only Mainstay writes an instance number into a WAL.
+  // The instance number is a random ID of a data directory, which only Mainstay writes into a WAL.
+  // Such a WAL belongs to another directory, whose member would lose it to this takeover.
   if (log.identity.instance != 0) {
     return FailedPrecondition("the WAL in " + log.dir +
                               " was written by Mainstay and not by etcd; check --wal-dir");
   }
   // Detect a --wal-dir that points to another member's WAL. The WAL records its owner's member ID,
   // but etcd's database does not. So compare the WAL's owner with --name, and fail if --name
-  // belongs to a different member.
+  // belongs to a different member. With that WAL, two servers would vote under one member ID. A
+  // name that belongs to nobody is accepted, because etcd lets a member change its name. An owner
+  // that has not started has no name to compare.
   const membership::Member* const self = cluster.Find(log.identity.member);
   const bool owner_has_other_name = self != nullptr && self->IsStarted() && self->name != name;
   for (const auto& [id, member] : cluster.members) {
@@ -296,6 +314,8 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
                       }));
   MS_RETURN_IF_ERROR(
       member::CheckLogFitsStore(log.snapshot.id(), entries, log.hard_state.commit, applied));
+  // CheckLogFitsStore() has shown that the WAL covers the database's applied index, so these spans
+  // are in range.
   const auto stored = std::span(entries).first(applied.index - log.snapshot.index);
   const auto pending = std::span(entries).subspan(stored.size());
 
@@ -336,17 +356,21 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   out.log.entries.assign(pending.begin(), pending.end());
   out.log.hard_state = log.hard_state;
   // Raise the commit index to the database's applied index. The value in the WAL may be stale,
-  // because etcd does not sync the WAL when only the commit index changes.
+  // because etcd does not sync the WAL when only the commit index changes. Raft cannot start with
+  // an applied index above its commit index.
   out.log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
-  // If the last entry has a newer term than the hard state, make the two consistent again. A crash
-  // can cause this, because etcd writes entries before the hard state. The repair is safe, since
-  // etcd had not acknowledged those entries yet.
+  // etcd writes entries before the hard state, so after a crash the last entry can have a newer
+  // term than the hard state. Raft requires that a member's term is at least that of its log, so
+  // make the two consistent again. The repair is safe, since etcd had not acknowledged those
+  // entries yet.
   if (!entries.empty() && entries.back().term > log.hard_state.term) {
     if (out.log.hard_state.commit == Index(0)) {
       // Nothing is committed, so these entries are from an interrupted bootstrap. Startup will
       // write them again.
       out.log.entries.clear();
     } else {
+      // The recorded vote belongs to the older term. etcd has sent no vote in the newer term,
+      // because it would have synced the hard state first.
       out.log.hard_state.term = entries.back().term;
       out.log.hard_state.vote = raft::kNoMember;
     }

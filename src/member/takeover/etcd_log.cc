@@ -19,7 +19,8 @@ namespace mainstay::takeover {
 namespace {
 
 // A .snap file is read into memory as a whole. It is normally a few kilobytes, and large only if it
-// holds v2 data.
+// holds v2 data. The limit is a round number that keeps a damaged or foreign file from exhausting
+// the memory.
 constexpr uint64_t kSnapFileBytesMax = 256 << 20;
 
 using RecordVisitor = std::function<Status(const wal::FrameView&)>;
@@ -47,6 +48,8 @@ Status CheckSegmentEnd(const File& file, uint64_t offset, wal::FrameResult end, 
   if (offset == 0) {
     return DataLoss("the header of the segment is missing");
   }
+  // The bytes of the torn record itself are expected. Data behind its end suggests that the record
+  // was complete once, and that acknowledged entries follow it.
   if (end == wal::FrameResult::kTorn) {
     MS_ASSIGN_OR_RETURN(offset, EndOfTornFrame(file, offset));
   }
@@ -62,6 +65,7 @@ Status ForEachRecord(FileSystem& files,
   uint32_t crc = 0;
   for (size_t i = 0; i < segments.size(); ++i) {
     const std::string path = dir + "/" + segments[i].name;
+    // A missing segment may have held entries or a vote that this member has acknowledged.
     if (i > 0 && segments[i].sequence != segments[i - 1].sequence + 1) {
       return DataLoss("the segment before " + path + " is missing");
     }
@@ -81,6 +85,8 @@ Status ForEachRecord(FileSystem& files,
         // segment's starting value cannot be verified.
         crc = frame.crc;
       } else if (frame.crc != crc) {
+        // Each segment begins with the checksum of all earlier records. A mismatch means that the
+        // previous segment has lost its end, or belongs to another WAL.
         status = DataLoss("the checksum does not continue that of the records before");
       }
       if (!status.ok()) {
@@ -117,6 +123,7 @@ StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir) {
     } else if (record.type == wal::kSnapshot) {
       MS_ASSIGN_OR_RETURN(snapshots.emplace_back(), wal::DecodeSnapshotRecord(record.data));
     } else if (record.type != wal::kEntry) {
+      // etcd refuses such a record too. Skipping it could drop state that a newer etcd has written.
       return DataLoss(fmt::format("a record of unknown type {}", record.type));
     }
     return absl::OkStatus();
@@ -126,7 +133,9 @@ StatusOr<EtcdLog> ScanEtcdLog(FileSystem& files, const std::string& dir) {
     return DataLoss("there is no WAL in " + dir + "; check --wal-dir");
   }
   // etcd writes a snapshot record before the hard state that commits it. After a crash in between,
-  // etcd ignores that record, and its database does not have the snapshot's data.
+  // etcd ignores that record, and its database does not have the snapshot's data. Of the other
+  // records, the one with the highest index counts, because etcd may have deleted the entries
+  // before it.
   for (const raft::SnapshotMeta& meta : snapshots) {
     if (meta.index <= log.hard_state.commit && meta.index > log.snapshot.index) {
       log.snapshot = meta;
@@ -142,7 +151,8 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
   const raft::EntryId base = log.snapshot.id();
   std::vector<raft::Entry> entries;
   // The term of the WAL entry at the snapshot's index. If it differs from the snapshot's term when
-  // the snapshot's WAL record is read, the entries read so far are discarded.
+  // the snapshot's WAL record is read, the entries read so far are discarded. They then continue a
+  // log that the leader has replaced, and must not be applied on top of the snapshot.
   Term term_at_base = base.term;
   const RecordVisitor visit = [&](const wal::FrameView& record) -> Status {
     if (record.type == wal::kState) {
@@ -171,16 +181,20 @@ StatusOr<std::vector<raft::Entry>> ReadEtcdEntries(
       entries.clear();
       return absl::OkStatus();
     }
+    // Raft's log has no gaps, so the WAL has lost entries.
     if (entry.index - base.index > entries.size() + 1) {
       return DataLoss(fmt::format("entries before index {} are missing", entry.index.value()));
     }
     // An entry at an index that was already read replaces the log from there on.
     entries.resize(entry.index - base.index - 1);
+    // The data is copied, because `record` points into the reader's buffer, which the next record
+    // reuses.
     entry.data = needs_data(entry) ? Buffer::Copy(entry.data.view()) : Buffer();
     entries.push_back(std::move(entry));
     return absl::OkStatus();
   };
-  // Begin at the newest segment that reaches back to the snapshot, as etcd does.
+  // Begin at the newest segment that reaches back to the snapshot, as etcd does. Older segments
+  // hold only entries that the snapshot covers or that were replaced.
   size_t first = log.segments.size() - 1;
   while (first > 0 && log.segments[first].first > base.index) {
     --first;
@@ -197,6 +211,7 @@ StatusOr<Buffer> ReadSnapFile(FileSystem& files, const std::string& dir, raft::E
     return DataLoss(path + ": snap: crc mismatch");
   }
   const StatusOr<raft::Snapshot> snapshot = raft::DecodeSnapshot(Buffer::Copy(envelope.data()));
+  // A file that was renamed or copied would give the membership as of another index.
   if (!snapshot.ok() || snapshot->meta.id() != id) {
     return DataLoss(path + " does not hold the snapshot that it is named after");
   }

@@ -42,7 +42,8 @@ namespace {
 constexpr char kOwnFilesDir[] = "/files.mainstay";
 constexpr char kOwnLogDir[] = "/wal.mainstay";
 // The entries of member/ that an in-place export moves aside, in addition to the stores. They would
-// be out of date once etcd has run, and some would make the directory look like Mainstay's.
+// be out of date once etcd has run, and some would make the directory look like Mainstay's. A later
+// takeover would then not recognize etcd's data. datadir/data_dir.h describes each file.
 constexpr std::string_view kOtherOwnFiles[] = {"/members.copy",          "/spool",
                                                member::kMemberIdFile,    wal::kNewestMarkFile,
                                                wal::kSyncedMarkFile,     member::kLineageFile,
@@ -79,23 +80,29 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
   }
   wal::Contents log = std::move(found);
   MS_RETURN_IF_ERROR(member::CheckIdentity(dir, dir.wal, log.metadata));
-  // The store has lost data, which the WAL may not hold, such as the data of a snapshot.
+  // The store was once durable up to the WAL's snapshot record, and up to the snapshot from which
+  // it was built (`dir.installed`). If it is older now, it has lost data that the WAL may not hold.
   if (applied.index < std::max(log.snapshot.index, dir.installed.value_or(raft::EntryId()).index)) {
     return DataLoss("the store in " + dir.store + " is older than it has been before");
   }
   if (Status fits =
           member::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
       !fits.ok()) {
+    // A crash between the installation of a snapshot's store and the reset of the WAL is no damage.
+    // Startup completes the installation, so the operator gets that advice.
     return member::PredatesInstall(dir, applied, log.before.index, log.hard_state.commit)
                ? DataLoss("the member was installing a snapshot; start it once first")
                : fits;
   }
+  // The exported WAL begins with a snapshot record at the store's applied index, so that etcd needs
+  // no older entries.
   MS_ASSIGN_OR_RETURN(log.snapshot.conf_state, member::LoadConfState(store));
   log.snapshot.index = applied.index;
   log.snapshot.term = applied.term;
   // The WAL's commit index can lag, but etcd ignores a snapshot record beyond that index.
   log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
-  // A later takeover recognizes etcd's WAL by the absence of an instance number.
+  // The instance number is a random ID of a data directory, which only Mainstay writes. A later
+  // takeover would refuse a WAL that has one.
   log.metadata.instance = 0;
   return log;
 }
@@ -120,6 +127,7 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
     entry->data = {};
     return false;
   }
+  // etcd panics when it applies a cluster version above its own, so set its own version instead.
   if (membershippb::ClusterVersionSetRequest set;
       static_cast<member::RequestKind>(request.kind) == member::RequestKind::kClusterVersionSet &&
       wire::Parse(request.request, &set) && ParseServerVersion(set.ver()) > version) {
@@ -131,9 +139,9 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
       static_cast<member::RequestKind>(request.kind) == member::RequestKind::kDowngradeInfoSet &&
       wire::Parse(request.request, &set) && set.enabled() &&
       ParseServerVersion(set.ver()) > version) {
-    // This entry starts a downgrade whose target is still newer than `version`, the etcd version
-    // that will run on the exported data. That etcd would refuse to start with such a target, so
-    // replace the entry with an empty one.
+    // This entry starts a downgrade whose target is still newer than `version`, such as a downgrade
+    // to 3.6 in an export for 3.5. During a downgrade, etcd 3.5 refuses to start unless it is the
+    // target. So replace the entry with an empty one.
     entry->data = {};
     return true;
   }
@@ -154,7 +162,8 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
   if (lowered) {
     cluster_version = version.Full();
     // Replace the whole "cluster" bucket with just the new version. This also removes the record of
-    // any downgrade in progress.
+    // any downgrade in progress. etcd 3.5 would refuse to start with a downgrade to another
+    // version. The quota table is put back below.
     plan->buckets[std::string(membership::kClusterBucket)] = {
         {std::string(membership::kClusterVersionKey), cluster_version}};
   }
@@ -166,9 +175,10 @@ StatusOr<bool> AdaptPlan(Version version, ExportPlan* plan) {
     meta.emplace(member::kStorageVersionKey, cluster_version);
   }
   wal::Contents& log = plan->log;
-  // etcd keeps the quota table for a later takeover, but would skip the changes that are in the
-  // WAL. So apply those changes here. An uncommitted change counts only in a cluster of one, where
-  // no other leader can replace it.
+  // The quota table holds the prefix quotas. etcd keeps it for a later takeover, but would skip the
+  // changes that are in the WAL. So apply those changes here. An uncommitted change counts only in
+  // a cluster of one, where no other leader can replace it. That test uses the store's member list,
+  // which is the membership before the first of these entries.
   std::string& quotas = plan->cluster.quota_table;
   MS_RETURN_IF_ERROR(log.ForEachEntry([&](raft::Entry entry) {
     lowered = AdaptEntry(version, &entry) || lowered;
@@ -210,6 +220,8 @@ Status MakeEmptyDir(FileSystem& files, const std::string& dir) {
   MS_RETURN_IF_ERROR(files.MakeDirs(dir));
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(dir));
   for (const std::string& name : names) {
+    // Old files would mix with the exported ones. lost+found is allowed, because the root of a
+    // fresh file system has it.
     if (name != "lost+found") {
       return FailedPrecondition(fmt::format("{} is not empty: it holds {}", dir, name));
     }
@@ -225,8 +237,11 @@ Status WriteEtcdMember(FileSystem& files, const ExportPlan& plan, const ExportPa
       snapshot::ExportSnapshotFile(store->View(), plan.buckets, files, snap_dir + kEtcdDatabase));
   MS_ASSIGN_OR_RETURN(const auto database,
                       files.Open(snap_dir + kEtcdDatabase, OpenMode::kReadWrite));
+  // The rename that publishes the export must not become durable before the data does (I2).
   MS_RETURN_IF_ERROR(database->DataSync());
-  // etcd 3.5 and 3.6 need a .snap file for the WAL's snapshot record (datadir/etcd_v2.h).
+  // etcd 3.5 and 3.6 need a .snap file for the WAL's snapshot record (datadir/etcd_v2.h). They read
+  // the v2 store from it, which is a JSON copy of the membership. A WAL that begins at index 0 has
+  // no snapshot to load.
   if (plan.log.snapshot.index > Index(0)) {
     MS_RETURN_IF_ERROR(WriteSnapFile(
         files, snap_dir, {plan.log.snapshot, Buffer::Copy(member::EncodeV2Store(plan.cluster))}));
@@ -255,6 +270,7 @@ Status RemovePartsOnError(Status status, FileSystem& files, const ExportParts& p
 }
 
 Status WriteOrRemove(FileSystem& files, const ExportPlan& plan, const ExportParts& parts) {
+  // An interrupted export may have left files, which must not become part of this one.
   MS_RETURN_IF_ERROR(RemoveParts(files, parts));
   return RemovePartsOnError(WriteEtcdMember(files, plan, parts), files, parts);
 }
@@ -274,9 +290,12 @@ Status ExportTo(FileSystem& files, const ExportPlan& plan, const std::string& ou
 // points.
 Status ExportInPlace(FileSystem& files, const ExportPlan& plan, const member::DataDir& dir) {
   const std::string part = dir.member + "/export.part";
-  // Everything that needs disk space or can be refused comes before the rename (I4). The file
-  // `snap` and the fence keep etcd from starting on a mixture of both programs' files. member.id
-  // lets FinishExport() check that it was given the same WAL directory.
+  // Everything that needs disk space or can be refused comes before the rename, because neither
+  // program could start if the export got stuck after it (I4). Two obstacles keep etcd from
+  // starting on a mixture of both programs' files. KeepEtcdOut() puts a regular file where etcd
+  // needs its directory `snap`. kLogFence, the "fence", is a directory that etcd takes for its
+  // newest WAL segment and fails to read. member.id lets FinishExport() check that it was given the
+  // same WAL directory.
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.member + kOwnFilesDir));
   MS_RETURN_IF_ERROR(MakeEmptyDir(files, dir.wal + kOwnLogDir));
   MS_RETURN_IF_ERROR(member::KeepEtcdOut(files, dir.member));
@@ -290,14 +309,18 @@ Status ExportInPlace(FileSystem& files, const ExportPlan& plan, const member::Da
 // Moves Mainstay's files into the subdirectory files.mainstay. If the data directory was once
 // converted from etcd, it also has the directories snap.etcd and wal.etcd with etcd's original
 // files. They are moved too, because converting to Mainstay again would fail while they exist.
-// directory.id stays, because the directory keeps its place under etcd.
+//
+// directory.id stays, because the directory forgets no vote or entry under etcd (I1). Without that
+// file, a later takeover would choose a new directory ID. The other members would then treat the
+// member as displaced, and would not count its votes until a leader has moved the place.
 Status PutOwnFilesAside(FileSystem& files,
                         const std::string& member_dir,
                         const std::string& wal_dir) {
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(member_dir));
   for (const std::string& plain : names) {
     const std::string name = "/" + plain;
-    // The lock file stays, because the caller holds its lock.
+    // The lock file stays, because the caller holds its lock. If it moved, another process could
+    // create and lock a new one.
     const bool belongs_to_store = plain.starts_with("store") && name != member::kLockFile;
     if (belongs_to_store || std::ranges::count(kOtherOwnFiles, name) > 0) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
@@ -322,7 +345,10 @@ Status ExportEtcdDir(FileSystem& files,
   plan.cluster = *cluster->view();
   MS_ASSIGN_OR_RETURN(const auto known, member::LastKnownMembers(files, dir, store));
   MS_ASSIGN_OR_RETURN(const bool lowered, AdaptPlan(options.version, &plan));
-  // Lowering the version on one member alone would make it disagree with the others.
+  // Lowering the version on one member alone would make it disagree with the others. The members
+  // are counted in `known` and not in `plan.cluster`. The store has only the list of its last
+  // flush, so after a crash it may show a cluster of one that has since grown. `known` comes from
+  // members.copy, which is written soon after each change.
   if (lowered && known->members.size() != 1 && !options.whole_cluster) {
     return FailedPrecondition(
         fmt::format("the cluster version is above {0}, so etcd {0} cannot run beside the other "
@@ -346,11 +372,15 @@ Status FinishExport(FileSystem& files, const member::Options& member) {
   const std::string wal_dir = member.wal_dir.empty() ? member_dir + "/wal" : member.wal_dir;
   const std::string ready = member_dir + member::kExportedDir;
   MS_ASSIGN_OR_RETURN(const auto lock, files.Lock(member_dir + member::kLockFile));
-  // Make the rename that committed the export durable before anything that depends on it.
+  // Make the rename that committed the export durable before anything that depends on it. If a
+  // power failure undid it after the moves below, the directory would lack Mainstay's files, and
+  // nothing would say that an export is unfinished.
   MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
   MS_ASSIGN_OR_RETURN(const auto own, member::ReadMemberId(files, ready));
   MS_ASSIGN_OR_RETURN(const wal::Metadata found, IdentityOfNewLog(files, wal_dir));
   MS_ASSIGN_OR_RETURN(const bool database_waits, CheckExists(files, ready + member::kSnapDir));
+  // etcd's snap directory is the last thing to move, so the swap is complete once it has left
+  // `ready`. Repeating the swap would then delete etcd's database.
   const bool is_swapped = !database_waits;
   // With a wrong --wal-dir, the swap would move another member's WAL. The copy of member.id may be
   // missing only if a crash interrupted the removal of `ready`, which is the last step.
@@ -363,6 +393,7 @@ Status FinishExport(FileSystem& files, const member::Options& member) {
   if (!is_swapped) {
     MS_RETURN_IF_ERROR(SwapLogs(files, wal_dir, wal_dir + kOwnLogDir));
     MS_RETURN_IF_ERROR(PutOwnFilesAside(files, member_dir, wal_dir));
+    // This is the regular file from KeepEtcdOut(). The fence still keeps etcd from starting.
     MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + member::kSnapDir));
     MS_RETURN_IF_ERROR(MoveDurably(files, member::kSnapDir, ready, member_dir));
   }

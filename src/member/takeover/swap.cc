@@ -16,6 +16,8 @@ Status MoveDurably(FileSystem& files,
     return FailedPrecondition(from + name + " would overwrite " + to + name + "; move that away");
   }
   MS_RETURN_IF_ERROR(files.Rename(from + name, to + name));
+  // The destination is synced first, so that a power failure cannot leave the file in neither
+  // directory.
   MS_RETURN_IF_ERROR(files.SyncDir(to));
   return files.SyncDir(from);
 }
@@ -28,6 +30,7 @@ Status CheckHasEtcdDatabase(FileSystem& files, const std::string& snap_dir) {
 StatusOr<wal::Metadata> IdentityOfNewLog(FileSystem& files, const std::string& wal_dir) {
   const std::string aside = wal_dir + kWaitingLogDir;
   MS_ASSIGN_OR_RETURN(const auto waiting, wal::ListSegments(files, aside));
+  // While a segment is waiting, `wal_dir` still holds the old WAL or a part of it.
   MS_ASSIGN_OR_RETURN(const EtcdLog log, ScanEtcdLog(files, waiting.empty() ? wal_dir : aside));
   return log.identity;
 }
@@ -47,7 +50,8 @@ Status SwapLogs(FileSystem& files, const std::string& wal_dir, const std::string
       MS_RETURN_IF_ERROR(MoveDurably(files, "/" + segment.name, wal_dir, kept));
     }
     // Sync `kept` even if the loop above moved nothing. An earlier process may have moved all old
-    // segments and been killed before its sync.
+    // segments and been killed before its sync. A power failure could otherwise bring old segments
+    // back beside the new one.
     MS_RETURN_IF_ERROR(files.SyncDir(kept));
     MS_RETURN_IF_ERROR(MoveDurably(files, "/" + waiting.front().name, aside, wal_dir));
   }

@@ -22,7 +22,8 @@ Status MoveDurably(FileSystem& files,
                    const std::string& name,
                    const std::string& from,
                    const std::string& to);
-// Returns FailedPrecondition unless `snap_dir` holds etcd's database file.
+// Returns FailedPrecondition unless `snap_dir` holds etcd's database file. Callers check this
+// before they delete a `snap` entry, so that a conversion never ends without a database.
 Status CheckHasEtcdDatabase(FileSystem& files, const std::string& snap_dir);
 // Returns the member and cluster IDs in the new WAL that a conversion between etcd and Mainstay
 // wrote. Works both before and after SwapLogs() has moved the new WAL into place.

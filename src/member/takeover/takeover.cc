@@ -33,7 +33,9 @@ class Takeover {
       : options_(options), tools_(tools), files_(tools.files), dir_(dir) {}
 
   // Returns true if the conversion of etcd's data directory is unfinished but can no longer be
-  // undone. That is the case once etcd's snap directory has been renamed.
+  // undone. That is the case once etcd's snap directory has been renamed. Both directories are
+  // tested. `kept_snap_` alone remains after a finished takeover, and `new_member_` alone after a
+  // crash before the rename.
   StatusOr<bool> IsCommitted() const {
     MS_ASSIGN_OR_RETURN(const bool converted, CheckExists(files_, new_member_));
     return converted ? CheckExists(files_, kept_snap_) : false;
@@ -49,8 +51,9 @@ class Takeover {
         .Str("data-dir", options_.data_dir)
         .Str("wal-dir", dir_.wal);
     MS_ASSIGN_OR_RETURN(EtcdMember etcd, ReadEtcdDir(files_, dir_, options_, v2_data));
-    // The instance number ties the new store and the new WAL together, and tells that WAL from
-    // etcd's.
+    // The instance number is a random ID of the data directory, which goes into the new WAL and
+    // into member.id. Startup can thereby refuse a WAL and a store of different directories, even
+    // if their member IDs are equal. etcd's WAL has no such number.
     etcd.log.metadata.instance = tools_.random.Next64();
     if (Status status = MakeAndCommit(etcd, lock); !status.ok()) {
       // Clean up the new files, unless etcd's snap directory has already been renamed. That rename
@@ -76,6 +79,8 @@ class Takeover {
   // the files that Convert() built into place. It can be repeated after a crash, because each step
   // checks whether its files have already been moved.
   Status Finish() {
+    // etcd's database has moved, so its lock no longer keeps a second Mainstay process out. Two
+    // processes that both ran SwapLogs() could move the new WAL aside as an old one.
     MS_ASSIGN_OR_RETURN(const auto lock, files_.Lock(dir_.member + member::kLockFile));
     MS_ASSIGN_OR_RETURN(const bool committed, IsCommitted());
     if (!committed) {
@@ -93,7 +98,8 @@ class Takeover {
     if (snap_file_waits) {
       // Move the regular file `snap` into member/, where it keeps etcd from starting. First remove
       // any directory of that name. etcd creates such a directory if someone tries to start it
-      // after Convert(). etcd's real database must be the one in `kept_snap_`.
+      // after Convert(). Check first that etcd's real database is in `kept_snap_`, or the removal
+      // could delete the only copy (I1).
       MS_RETURN_IF_ERROR(CheckHasEtcdDatabase(files_, kept_snap_));
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, member::kSnapDir, new_member_, dir_.member));
@@ -179,6 +185,7 @@ class Takeover {
   // irreversible. Every step that needs disk space comes before that rename, so a full disk cannot
   // leave the takeover stuck halfway.
   Status MakeAndCommit(const EtcdMember& etcd, std::unique_ptr<FileLock>& lock) {
+    // The files of an interrupted attempt may be out of date (I2).
     MS_RETURN_IF_ERROR(Clear());
     MS_RETURN_IF_ERROR(files_.MakeDirs(new_member_));
     MS_RETURN_IF_ERROR(wal::Writer::Rebuild(
@@ -188,8 +195,13 @@ class Takeover {
       return Annotate(absl::StatusCode::kFailedPrecondition, made,
                       fmt::format("converting {}: ", etcd.database));
     }
+    // member.id names the member and the instance number. The copy in the store lets startup detect
+    // a store that belongs to another directory.
     MS_RETURN_IF_ERROR(member::WriteMemberId(files_, new_store_, etcd.log.metadata));
     MS_RETURN_IF_ERROR(member::WriteMemberId(files_, new_member_, etcd.log.metadata));
+    // Create the regular file `snap`, which Finish() puts where etcd needs its directory. The syncs
+    // below make the new files and the fence durable before the rename. A power failure could
+    // otherwise keep the rename and lose them (I3, I4).
     MS_RETURN_IF_ERROR(member::KeepEtcdOut(files_, new_member_));
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.member));
     MS_RETURN_IF_ERROR(files_.MakeDirs(kept_log_));
@@ -197,7 +209,8 @@ class Takeover {
     MS_RETURN_IF_ERROR(files_.SyncDir(dir_.wal));
     // Read the new WAL and member.id back. After the rename, Finish() cannot do without them.
     MS_RETURN_IF_ERROR(CheckWalDir());
-    // If the lock has to be released, the fence still keeps etcd from starting.
+    // SMB shares refuse the rename while the locked database is open. RenameLockedDir() then
+    // releases the lock, and the fence still keeps etcd from starting.
     return RenameLockedDir(files_, snap_, kept_snap_, lock);
   }
 
@@ -209,12 +222,15 @@ class Takeover {
     import.position = {at.index, at.term};
     // Only a snapshot file ends in a SHA-256 digest. etcd's live database has none.
     import.digest = snapshot::DigestCheck::kSkip;
+    // Replace the database's Raft configuration, which still describes the old cluster after
+    // `etcdutl snapshot restore`.
     import.entries = {{std::string(member::kMetaBucket), std::string(member::kConfStateKey),
                        member::ConfStateToJson(at.conf_state)}};
     import.progress = [this](uint64_t bytes) { Report("converting the database of etcd", bytes); };
     MS_ASSIGN_OR_RETURN(const snapshot::Imported imported,
                         snapshot::ImportSnapshotFile(files_, etcd.database, *backend, import));
-    // The member would apply the whole WAL on top of keys that already include it.
+    // A database with keys but no applied index does not say which entries it includes. The member
+    // would apply the whole WAL on top of those keys, and diverge from the others.
     if (at.index == Index(0) && imported.records > 0) {
       return DataLoss("it holds keys but has no consistent index");
     }
@@ -261,6 +277,7 @@ class Takeover {
   }
 
   void Report(std::string_view step, uint64_t bytes) {
+    // A takeover that ends within the first period needs no progress line.
     if (const MonoTime now = tools_.clock.Now();
         now - began_ >= kProgressPeriod && progress_lines_.Allow(now)) {
       MS_LOG(kInfo, step)
@@ -276,6 +293,7 @@ class Takeover {
   //   - Someone removed `fence_`, the directory that keeps etcd from starting. etcd may have run
   //     since then.
   Status CheckWalDir() {
+    // An interrupted Finish() may already have moved member.id into member/.
     const bool id_is_moved = !files_.Exists(new_member_ + member::kMemberIdFile);
     MS_ASSIGN_OR_RETURN(const auto own,
                         member::ReadMemberId(files_, id_is_moved ? dir_.member : new_member_));

@@ -33,6 +33,7 @@ class Acceptor::MessageSink : public net::StreamSink {
  public:
   MessageSink(Acceptor& acceptor, net::Stream& stream) : acceptor_(acceptor), stream_(stream) {}
   void OnBody(Buffer data) override {
+    // The body is collected in memory. A stream accepts no larger message either.
     if (!responded_ && body_.size() + data.size() > kFrameBytesMax) {
       Fail(kHttpBadRequest, "error reading raft message");
     }
@@ -41,7 +42,8 @@ class Acceptor::MessageSink : public net::StreamSink {
     }
   }
   // Report twice the buffered size to the memory budget, because OnEnd() copies the whole body into
-  // one contiguous buffer.
+  // one contiguous buffer. Each part has an overhead too, or a body that arrives in tiny parts
+  // would take far more memory than it is charged.
   size_t held_bytes() const override {
     return 2 * (body_.size() + body_.part_count() * net::kBufferOverheadBytes);
   }
@@ -65,7 +67,8 @@ class Acceptor::MessageSink : public net::StreamSink {
       return Fail(refusal.status, refusal.text);
     }
     // An envelope is dropped here. The Router trusts its `from` field, which is compared with the
-    // sender only on the streams and on kEnvelopesPath.
+    // sender only on the streams and on kEnvelopesPath. One member could otherwise send envelopes
+    // in the name of another.
     if (!IsEnvelope(*message) && !context.host.OnMessage(*std::move(message))) {
       return Fail(kHttpInternalError, "error processing raft message");
     }
@@ -110,14 +113,19 @@ class Acceptor::EnvelopeSink : public net::StreamSink {
   bool Deliver(std::string_view bytes) {
     bytes_ += bytes.size();
     std::vector<raft::Message> envelopes;
+    // Only members take part in routing, so a server that was removed or is not known yet cannot
+    // use this member as a relay.
     if (acceptor_.links_ == nullptr || acceptor_.links_->FindMember(from_) == nullptr ||
         !decoder_->Feed(bytes, &envelopes).ok()) {
       return false;
     }
     const LinkContext& context = acceptor_.links_->context();
+    // Report even bytes that complete no envelope, or a large one would make this path look broken.
     context.host.OnData(from_, Channel::kPosts, bytes.size());
     for (raft::Message& envelope : envelopes) {
-      // The Router trusts `from`. A plain Raft message would also bypass CheckMessage() here.
+      // The Router trusts `from`, so a sender could otherwise act in the name of another member. An
+      // envelope for another member can arrive if this member has taken over its address. A plain
+      // Raft message would bypass CheckMessage() here.
       if (!IsEnvelope(envelope) || envelope.from != from_ || envelope.to != context.identity.self) {
         return false;
       }
@@ -170,10 +178,13 @@ class Acceptor::CallSink : public net::StreamSink {
     call_.path = head.path;
     call_.content_type = head.headers.Get("content-type");
     call_.authorization = head.headers.Get("authorization");
+    // Without a deadline, calls that a stalled member never answers would use up kCallsMax.
     deadline_.Set(head.path == kHashKvRoute.path ? kHashCallTimeout : kCallTimeout,
                   [this] { Fail(kHttpUnavailable, "request timed out"); });
     acceptor_.links_->context().host.OnCall(
         SenderOf(head.headers), std::move(call_), [this, gate = gate_](CallResponse response) {
+          // The host may respond on any thread, and after this object is gone. The gate moves the
+          // response to the event loop, and drops it once the stream has closed.
           gate->Post([this, response = std::move(response)] { Respond(response); });
         });
   }
@@ -226,6 +237,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
                    Buffer::Copy(ProbeResponse(context.loop.clock().WallNow())));
     return discard();
   }
+  // With this request, a leader asks whether this member accepts snapshots in Mainstay's own format
+  // and with compression. etcd does not know the path.
   if (head.path == kEntryStreamPath && head.method == "GET") {
     stream.SendHead(kHttpNoContent, {{kCompressionHeader, kZstd}});
     stream.End();
@@ -248,6 +261,7 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
       return OpenStream(stream);
     }
     if (is_snapshot) {
+      // Each incoming snapshot can take as much disk space as a whole store.
       if (snapshots_ >= kSnapshotsMax) {
         return Reject(stream, {kHttpUnavailable, "too many snapshots"});
       }
@@ -259,18 +273,21 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
     return std::make_unique<MessageSink>(*this, stream);
   }
   // Everything else is a call. A joining member does not know the cluster ID yet, so a call may
-  // lack it.
+  // lack it. A call with another ID comes from another cluster, and could renew the wrong lease or
+  // promote the wrong member.
   const std::string_view theirs = head.headers.Get("x-etcd-cluster-id");
   if (!theirs.empty() && theirs != HexId(cluster_.value())) {
     return Reject(stream, {kHttpPreconditionFailed, std::string(kClusterMismatch)});
   }
   // Reject a sender of another lineage. The sender names its lineage in kLineageHeader. Skip the
-  // check if the header is missing, because etcd members and joining members do not send it.
+  // check if the header is missing, because etcd members and joining members do not send it. The
+  // paths of IsServedToAnyLineage() stay open, because members need them to compare their lineages.
   if (!head.headers.Get(kLineageHeader).empty() && !IsServedToAnyLineage(head.path)) {
     if (const Refusal refusal = AdmitLineage(head.headers); refusal.status != 0) {
       return Reject(stream, refusal);
     }
   }
+  // Each open call holds a connection and memory, which a flood of calls must not exhaust.
   if (calls_ >= kCallsMax) {
     return Reject(stream, {kHttpUnavailable, "too many requests"});
   }
@@ -278,6 +295,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
 }
 
 Refusal Acceptor::CheckMessage(const raft::Message& message) const {
+  // A removed member may never have received the entry that removed it. Status 403 tells it of the
+  // removal, so that it can stop instead of campaigning.
   if (links_->IsRemoved(message.from)) {
     MS_LOG(kWarn, "rejected Raft message from removed member")
         .Hex("local-member-id", links_->context().identity.self.value())
@@ -285,6 +304,8 @@ Refusal Acceptor::CheckMessage(const raft::Message& message) const {
     return {kHttpForbidden, "cannot process message from removed member"};
   }
   const MemberId self = links_->context().identity.self;
+  // This member may have taken over the address of a removed one. It must not act on the appends
+  // and votes that are meant for that member.
   if (message.to != self) {
     MS_LOG(kWarn, "rejected Raft message to mismatch member")
         .Hex("local-member-id", self.value())
@@ -323,6 +344,8 @@ Refusal Acceptor::AdmitLineage(const net::Headers& headers) {
   if (admitted.ok()) {
     return {};
   }
+  // Status 503 says that the lineages cannot be compared yet, so the sender retries soon. Status
+  // 412 reports a lasting mismatch, after which it backs off.
   return {absl::IsUnavailable(admitted) ? kHttpUnavailable : kHttpPreconditionFailed,
           std::string(Message(admitted))};
 }
@@ -335,8 +358,9 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   const MemberId from =
       slash == std::string_view::npos ? MemberId() : ParseMemberId(rest.substr(slash + 1));
   const auto refuse = [&](int status, std::string_view text) {
-    // Include X-Server-Version even in an error response, because an etcd member checks that header
-    // before it reads the error text.
+    // Include X-Server-Version even in an error response, because etcd checks that header before
+    // the status. Without it, etcd would take this member for version 2.0 and report an unsupported
+    // stream. A removed etcd member would then miss status 410, and keep running.
     const std::string id = HexId(identity.cluster.value());
     stream.Respond(status,
                    {{"Content-Type", "text/plain; charset=utf-8"},
@@ -362,6 +386,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
   if (from == identity.self) {
     return refuse(kHttpNotFound, "error sender not found");
   }
+  // Only a member gets a stream. A new member whose addition is not applied here yet dials again,
+  // and gets its messages in POST requests until then.
   Link* const link = links_->FindMember(from);
   if (link == nullptr) {
     MS_LOG(kWarn, "failed to find remote peer in cluster")
@@ -370,6 +396,8 @@ std::unique_ptr<net::StreamSink> Acceptor::OpenStream(net::Stream& stream) {
         .Hex("remote-peer-id-from", from.value());
     return refuse(kHttpNotFound, "error sender not found");
   }
+  // A peer that meant to dial another member would take this stream for a sign that that member is
+  // alive.
   const std::string_view to = stream.head().headers.Get("x-raft-to");
   if (to != HexId(identity.self.value())) {
     // An etcd member that replays its WAL passes through old member lists. It then dials a removed

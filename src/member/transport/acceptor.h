@@ -21,7 +21,8 @@
 namespace mainstay::transport {
 
 // How long Host::OnCall() may take to respond to a peer's request, such as GET /version. After
-// that, the peer gets status 503.
+// that, the peer gets status 503. Callers have timeouts of their own, so this round number is only
+// a backstop.
 inline constexpr std::chrono::nanoseconds kCallTimeout = std::chrono::seconds(30);
 // The timeout that replaces kCallTimeout for GET /members/hashkv. That request takes much longer,
 // because it reads the whole store.

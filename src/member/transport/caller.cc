@@ -39,6 +39,8 @@ class OutgoingCall : public net::ResponseSink {
   }
 
   void OnBody(std::string_view bytes) override {
+    // The response is collected in memory, so a faulty peer must not be able to send an endless
+    // one.
     if (response_.response.body.size() + bytes.size() <= kCallResponseBytesMax) {
       response_.response.body.append(bytes);
       return;
@@ -75,7 +77,9 @@ class OutgoingCall : public net::ResponseSink {
       request.headers.emplace_back("Authorization", call_.authorization);
     }
     request.body.Append(Buffer::Copy(call_.body));
+    // All URLs share one deadline, so that trying another does not extend the caller's timeout.
     request.timeout = std::max<std::chrono::nanoseconds>(deadline_ - loop_.clock().Now(), {});
+    // Keep the connection, so that the next call needs no TLS handshake.
     request.reuse = true;
     response_ = {};
     exchange_ = client_.Start(urls_[next_url_++], std::move(request), *this);
@@ -109,10 +113,13 @@ void Caller::SendCall(MemberId to,
                       Call call,
                       std::chrono::nanoseconds timeout,
                       CallDone done) {
+  // Calls to a peer that hangs stay open until their timeouts. The limit keeps them from piling up.
   if (urls.empty() || calls_.size() >= kCallsMax) {
     return done(urls.empty() ? Unavailable("no such member") : Unavailable("too many calls"));
   }
-  // A member of another lineage has other data, so its answers would be wrong for this cluster.
+  // A member of another lineage has other data, so its answers would be wrong for this cluster. The
+  // exceptions are the calls with which members compare their lineages. Without those, a refusal
+  // could never be lifted.
   if (context_.host.Refuses(to) && !IsServedToAnyLineage(call.path)) {
     return done(
         WithCause(Unavailable("the member belongs to another lineage"), Cause::kOtherLineage));
@@ -157,6 +164,7 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
   std::unique_ptr<net::Client> client;
   std::unique_ptr<OutgoingCall> outgoing;
   std::promise<StatusOr<UrlResponse>> response;
+  // The loop is declared last, so that its thread ends before the variables above are destroyed.
   net::Loop loop("call", SystemClock());
   MS_RETURN_IF_ERROR(loop.Start());
   const auto finish = [&](StatusOr<UrlResponse> result) {

@@ -17,10 +17,12 @@ namespace {
 constexpr std::string_view kEscape("\0\1", 2);
 
 // The limits on remembered payloads. They are needed only until all followers have been served. A
-// follower that is later than this merely costs a second compression.
+// follower that is later than this merely costs a second compression. Both numbers are round.
+// Higher ones would keep more entries in memory after Raft has released them.
 constexpr size_t kRecentEntriesMax = 128;
 constexpr auto kRecentAgeMax = std::chrono::milliseconds(100);
 
+// Other messages, such as MsgReadIndex, use `entries` only for a short request context.
 bool CarriesLogEntries(const raft::Message& message) {
   return !message.entries.empty() &&
          (message.type == raft::MessageType::kApp || message.type == raft::MessageType::kProp);
@@ -34,6 +36,8 @@ Status BadPayload(const Status& cause) {
 
 Buffer PayloadCodec::Compress(const Buffer& plain) {
   std::string payload(1, '\0');
+  // The backoff skips attempts after inputs that did not compress, so that encrypted or already
+  // compressed values waste little processor time.
   if (!backoff_.ShouldTry() || !backoff_.Record(compressor_.Compress(plain.view(), payload))) {
     return Verbatim(plain);
   }
@@ -58,6 +62,7 @@ StatusOr<Buffer> PayloadCodec::Decode(const Buffer& payload, size_t plain_bytes_
     return bytes.starts_with(kEscape) ? payload.Within(bytes.substr(kEscape.size())) : payload;
   }
   bytes.remove_prefix(std::min(bytes.find_first_not_of('\0'), bytes.size()));
+  // The size is the peer's claim, so check it before memory is allocated for it (I2).
   const StatusOr<size_t> size =
       compress::PlainBytes(bytes, std::min(plain_bytes_max, kExpansionMax * payload.size()));
   if (!size.ok()) {
@@ -80,7 +85,8 @@ bool EntryCompressor::Changes(const raft::Message& message) {
 }
 
 raft::Message EntryCompressor::Compress(raft::Message message) {
-  // The receiver closes the connection if a message expands to more than this.
+  // The receiver closes the connection if a message expands to more than this. Entries beyond the
+  // limit are therefore sent uncompressed.
   size_t bytes_left = kCompressedMessageBytesMax;
   for (raft::Entry& entry : message.entries) {
     const size_t size = entry.data.size();
@@ -102,7 +108,8 @@ Status EntryCompressor::Decompress(raft::Message& message) {
       bytes_left -= plain.size();
       if (message.type == raft::MessageType::kProp && entry.data.size() < plain.size()) {
         // The leader is about to replicate this entry, and can reuse the follower's work. The copy
-        // lets the rest of the message be freed.
+        // lets the rest of the message be freed. A payload that is no smaller than the entry is not
+        // worth passing on.
         Remember(plain, Buffer::Copy(entry.data.view()));
       }
     }
@@ -118,7 +125,8 @@ Buffer EntryCompressor::PayloadOf(const Buffer& plain) {
   if (known != recent_.rend()) {
     return known->payload;
   }
-  // This is a token bucket. It keeps compression from delaying the heartbeats on this event loop.
+  // This is a token bucket. It keeps compression from delaying the heartbeats on this event loop. A
+  // remembered payload costs no time, so it is looked up first.
   const auto cost = [](size_t bytes) { return static_cast<int64_t>(bytes) * kTimePerByte; };
   const MonoTime now = clock_.Now();
   const MonoTime paid_at = std::max(paid_at_, now) + cost(plain.size());
@@ -139,6 +147,8 @@ void EntryCompressor::Remember(const Buffer& plain, Buffer payload) {
 
 void EntryCompressor::Evict() {
   const MonoTime expired = clock_.Now() - kRecentAgeMax;
+  // The byte limit is that of one message, so that all entries of an append can be reused for the
+  // next follower, while a few large entries cannot hold much memory.
   while (!recent_.empty() &&
          (recent_.size() > kRecentEntriesMax || recent_bytes_ > kCompressedMessageBytesMax ||
           recent_.front().added < expired)) {
@@ -165,7 +175,8 @@ Status SnapshotBlockDecoder::Feed(std::string_view in, std::vector<Buffer>* out)
     if (std::exchange(in_length_, !in_length_)) {
       const uint64_t length = bytes_.number();
       // The longest valid payload is an uncompressed block with kEscape. The check keeps a peer
-      // from making this member collect more.
+      // from making this member collect more. A sender never writes an empty block. Accepting those
+      // would let a peer keep a transfer open without progress.
       if (length == 0 || length > kSnapshotBlockBytesMax + kEscape.size()) {
         return DataLoss(fmt::format("a snapshot block has the invalid length {}", length));
       }

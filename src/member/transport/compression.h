@@ -30,7 +30,8 @@ namespace mainstay::transport {
 inline constexpr std::string_view kCompressionHeader = "x-mainstay-compression";
 inline constexpr std::string_view kZstd = "zstd";
 
-// See invariant I2. Data that compresses better is padded, and so still shrinks to about 3 %.
+// See invariant I2. Data that compresses better is padded, and so still shrinks to about 3 %. A
+// higher factor would save few further bytes, and let a peer cause more work with each.
 inline constexpr size_t kExpansionMax = 32;
 // Smaller entries are sent as they are. Under Kubernetes, they are most of the writes but only a
 // fifth of the bytes.
@@ -38,7 +39,8 @@ inline constexpr size_t kCompressedEntryBytesMin = 4 << 10;
 // Maximum original size of all compressed entries in one Raft message. It bounds the time for which
 // one message keeps the receiver's event loop from its heartbeats.
 inline constexpr size_t kCompressedMessageBytesMax = 2 << 20;
-// Maximum original size of one block of a compressed snapshot.
+// Maximum original size of one block of a compressed snapshot. A block is decompressed as a whole,
+// so this bounds the memory and the time that one step takes.
 inline constexpr size_t kSnapshotBlockBytesMax = 256 << 10;
 
 // Converts between bytes and their "payload", which is the form that they have on a connection with
@@ -71,6 +73,8 @@ class PayloadCodec {
 // uncompressed.
 class EntryCompressor {
  public:
+  // This allows about 60 MB per second. A higher rate would save more bandwidth under heavy load,
+  // and leave the event loop less time for other messages.
   static constexpr std::chrono::nanoseconds kTimePerByte{16};
   // This zstd level skips Huffman coding, which halves the cost of decompression.
   static constexpr int kLevel = -1;

@@ -16,6 +16,7 @@ constexpr size_t kPostBytes = 1 << 20;
 }  // namespace
 
 void EnvelopePoster::Offer(raft::Message& envelope) {
+  // The limits keep a slow peer from using up this member's memory. Raft repeats what is dropped.
   if (queue_.size() < kStreamQueueMax && queue_bytes_ < link_.context.queue_bytes_max &&
       !rejections_.Paused(link_.context.loop.now())) {
     queue_bytes_ += CostOf(envelope);
@@ -32,6 +33,7 @@ void EnvelopePoster::Flush() {
                              .headers = link_.context.HeadersFor(link_.remote),
                              .timeout = link_.context.times.write,
                              .reuse = true};
+  // The size is tested before an envelope is added, so that one above kPostBytes is still sent.
   for (; !queue_.empty() && request.body.size() < kPostBytes; queue_.pop_front()) {
     queue_bytes_ -= CostOf(queue_.front());
     AppendFrame(queue_.front(), &request.body);

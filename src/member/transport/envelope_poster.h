@@ -41,7 +41,8 @@ class EnvelopePoster : private Requester {
   std::deque<raft::Message> queue_;
   size_t queue_bytes_ = 0;
   // Pauses the requests while the peer rejects them. etcd responds with 404, and would otherwise
-  // get a request for each ping of a search.
+  // get a request for each ping of a search. The first pause is short, because a Mainstay peer also
+  // rejects requests briefly while it starts.
   Backoff rejections_{kRedialMax, net::kRejectionPauseMax};
   size_t bytes_ = 0;  // The size of the running request.
 };

@@ -11,7 +11,8 @@
 namespace mainstay::transport {
 namespace {
 
-// As in etcd, a member that sends no version counts as 2.0.
+// As in etcd, a member that sends no version counts as 2.0. etcd 2.0 did not send these headers.
+// Such a sender fails the check against kMinClusterVersion.
 std::optional<Version> ParseVersion(std::string_view text) {
   return text.empty() ? Version{2, 0} : ParseServerVersion(text);
 }
@@ -48,6 +49,8 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
         .Str("remote-peer-server-minimum-cluster-version", min_cluster);
     return kIncompatibleVersion;
   }
+  // A member of another cluster can reach this port through a reused address or a wrong flag. Its
+  // Raft messages could overwrite this member's log.
   const std::string_view cluster = headers.Get("x-etcd-cluster-id");
   if (cluster != HexId(identity.cluster.value())) {
     MS_LOG(kWarn, "request cluster ID mismatch")
@@ -65,8 +68,9 @@ std::string_view CheckSender(const net::Headers& headers, const Identity& identi
 
 bool ServesStreams(const net::Headers& headers, const Identity& identity) {
   const std::optional<Version> theirs = ParseVersion(headers.Get("x-server-version"));
-  // etcd has had these streams since version 2.1. As in etcd, a peer that is at least as new as
-  // this member is always accepted.
+  // etcd has had these streams since version 2.1. A response without a version, such as one from a
+  // server that is not a member, counts as 2.0 and fails. The second term only mirrors etcd, which
+  // accepts any peer that is at least as new as itself.
   return theirs && (*theirs >= Version{2, 1} || *theirs >= *ParseVersion(identity.version));
 }
 
@@ -79,7 +83,8 @@ MemberId SenderOf(const net::Headers& headers) {
 }
 
 std::vector<std::string> PeerUrlsOf(const net::Headers& headers) {
-  // Bounds what an unknown sender can make this member store and dial.
+  // Bounds what an unknown sender can make this member store and dial. A real member has one URL or
+  // a few, so 16 is ample.
   constexpr size_t kUrlsMax = 16;
   std::vector<std::string> out;
   for (const std::string& url : Split(headers.Get("x-peerurls"), ',')) {

@@ -65,7 +65,8 @@ Link::Link(const LinkContext& context, MemberId id, std::vector<std::string> url
 }
 
 Link::~Link() {
-  // Each snapshot must get its one result, even if its transfer ends with the link.
+  // Each snapshot must get its one result, even if its transfer ends with the link. Raft sends a
+  // follower no appends while it waits for that result.
   for (size_t i = 0; i < snapshots_.size(); ++i) {
     context_.host.OnSnapshotSent(id_, false);
   }
@@ -73,6 +74,8 @@ Link::~Link() {
 }
 
 void Link::SetUrls(std::vector<std::string> urls) {
+  // This is called at each change of the membership. Setting the same URLs again would abort the
+  // dials in progress, and forget which URL works.
   if (urls == urls_) {
     return;
   }
@@ -80,13 +83,16 @@ void Link::SetUrls(std::vector<std::string> urls) {
   picker_.Set(urls_);
   refused_ = 0;
   if (kind_ == Kind::kMember) {
+    // Try the new URLs at once, instead of waiting for a dial to an old one to time out. A stream
+    // that is up stays as it is.
     message_reader_->Dial();
     app_reader_->Dial();
   }
 }
 
 // An envelope never falls back to another channel. A ping would then vouch for a channel that it
-// has not tested.
+// has not tested. A peer of another lineage (Host::Refuses()) gets none. A stream carries envelopes
+// only if its reader understands them, because etcd would take them for Raft messages.
 void Link::SendEnvelope(raft::Message& envelope) {
   if (context_.host.Refuses(id_)) {
     return;
@@ -94,7 +100,9 @@ void Link::SendEnvelope(raft::Message& envelope) {
   const Channel channel = ChannelOf(envelope);
   StreamWriter& writer = channel == Channel::kAppends ? app_writer_ : message_writer_;
   if (channel == Channel::kPosts) {
-    // Without a stream, the peer's program is unknown. One that lacks envelopes responds with 404.
+    // Post unless an open stream shows that the peer does not understand envelopes, as with etcd.
+    // Without a stream, the peer's program is unknown, and a POST may be the only way to reach it.
+    // A peer that lacks envelopes responds with 404.
     if (!writer.up() || writer.takes_envelopes()) {
       poster_.Offer(envelope);
     }
@@ -103,11 +111,13 @@ void Link::SendEnvelope(raft::Message& envelope) {
   }
 }
 
+// Appends have a stream of their own, so that large entries do not delay heartbeats and votes.
 void Link::Send(raft::Message message) {
   if (IsEnvelope(message)) {
     return SendEnvelope(message);
   }
   if (context_.host.Refuses(id_)) {
+    // The peer belongs to another lineage, and its log must not be mixed with this member's.
     return OnDropped(1);
   }
   const bool taken = message.type == raft::MessageType::kApp && app_writer_.up()
@@ -130,12 +140,15 @@ void Link::Flush() {
 }
 
 void Link::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
+  // Each transfer holds a snapshot of the store open, so stuck ones must not pile up. A peer of
+  // another lineage must not have its data replaced. Raft tries again after the failure.
   if (snapshots_.size() >= kSnapshotsMax || context_.host.Refuses(id_)) {
     return context_.host.OnSnapshotSent(id_, false);
   }
   const uint64_t number = ++last_snapshot_;
   snapshots_[number] = std::make_unique<SnapshotSender>(
       ref(), std::move(message), std::move(snapshot), [this, number](const std::string& failure) {
+        // The sender is running this callback, so it must live until the callback returns.
         const std::unique_ptr<SnapshotSender> over = std::move(snapshots_[number]);
         snapshots_.erase(number);
         if (!failure.empty()) {
@@ -216,6 +229,7 @@ void Link::OnSent(size_t bytes) {
 
 void Link::OnDropped(size_t count) {
   metrics_->sent_failures.Add(static_cast<double>(count));
+  // One report makes Raft slow down and probe the peer. Further ones would only add load.
   if (!std::exchange(reported_unreachable_, true)) {
     context_.host.OnUnreachable(id_);
   }
@@ -239,7 +253,8 @@ void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size
       continue;
     }
     metrics_->received_failures.Add();
-    // A line for each message would add to the overload.
+    // A line for each message would add to the overload. The first drop is logged, and then every
+    // thousandth, which is a round number.
     if (dropped_inbound_++ % 1000 == 0) {
       MS_LOG(kWarn,
              "dropped internal Raft message since receiving buffer is full (overloaded network)")
@@ -253,7 +268,9 @@ void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size
 void Link::OnRefused() {
   // Report the peer as down only if all of its URLs refuse connections and all streams have closed.
   // Refused connections alone are not enough, because a member that is shutting down closes its
-  // listener while its streams are still in use.
+  // listener while its streams are still in use. A follower may campaign early on this report, so a
+  // false one could depose a working leader. The report is made once for each loss of contact, and
+  // not for a peer that was never reached.
   if (++refused_ >= picker_.size() && streams_up_ == 0 &&
       std::exchange(reported_connected_, false)) {
     MS_LOG(kWarn, "peer is down: its streams are closed and it refuses connections")

@@ -21,7 +21,8 @@
 
 namespace mainstay::transport {
 
-// Maximum number of Raft messages queued for one outgoing stream.
+// Maximum number of Raft messages queued for one outgoing stream. The limit keeps a slow peer from
+// using up memory. This number and the next two are etcd's.
 inline constexpr size_t kStreamQueueMax = 4096;
 // Maximum number of Raft messages that wait to be sent to one peer as POST requests. POST requests
 // are the fallback while no stream to the peer is open.
@@ -29,13 +30,16 @@ inline constexpr size_t kPipelineQueueMax = 64;
 // Maximum number of concurrent POST requests that carry Raft messages to one peer.
 inline constexpr size_t kPipelinePostsMax = 4;
 // Maximum number of concurrent snapshot transfers. A member may send this many snapshots to each
-// peer, and receive this many in total.
+// peer, and receive this many in total. Each transfer holds disk space. One would be too few,
+// because a dead transfer that has not timed out yet would block its replacement.
 inline constexpr size_t kSnapshotsMax = 4;
 // A server may contact this member before it appears in the member list, for example when it has
-// just joined. This is the maximum number of such servers that this member keeps track of.
+// just joined. This is the maximum number of such servers that this member keeps track of. It is
+// far above the size of a real cluster, and only stops senders that make up IDs.
 inline constexpr size_t kRemotesMax = 64;
 // Maximum number of concurrent non-Raft requests between members ("calls"), such as GET /version.
-// Incoming and outgoing calls are counted separately.
+// Incoming and outgoing calls are counted separately. The round number bounds the connections and
+// the memory that calls to or from a hanging peer can hold.
 inline constexpr size_t kCallsMax = 1024;
 // Maximum body size of a non-Raft request from a peer. etcd has the same limit for leases.
 inline constexpr size_t kCallBytesMax = 64 << 10;
@@ -43,7 +47,8 @@ inline constexpr size_t kCallBytesMax = 64 << 10;
 inline constexpr size_t kCallResponseBytesMax = 64 << 20;
 // The longest pause before a broken stream is dialed again. etcd dials at this interval too.
 inline constexpr std::chrono::nanoseconds kRedialMax = std::chrono::milliseconds(100);
-// How often the Prober measures each peer. The results serve only metrics and diagnostics.
+// How often the Prober measures each peer. The results serve only metrics and diagnostics. etcd
+// probes at the same interval.
 inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(4);
 
 struct LinkTimes {

@@ -28,7 +28,9 @@ void Links::SetMembers(const Members& members) {
     const MemberId id = entry.first;
     const auto& link = entry.second;
     const bool stays = std::ranges::count(members.members, id, &PeerInfo::id) > 0;
-    // A remote that has become a member loses its link too, and gets one with streams below.
+    // A remote that has become a member loses its link too, and gets one with streams below. A
+    // remote is a server that AddRemote() has registered. It is never in the list, so it keeps its
+    // link until it joins or is known to be removed.
     const bool gone = link->kind() == Link::Kind::kMember ? !stays : stays || IsRemoved(id);
     if (gone && !stays) {
       MS_LOG(kInfo, "removed remote peer")
@@ -52,6 +54,7 @@ void Links::SetMembers(const Members& members) {
         .Str("remote-peer-id", HexId(member.id.value()));  // Hex() would add the URLs again.
     link = std::make_unique<Link>(context_, member.id, member.peer_urls, Link::Kind::kMember);
   }
+  // Setting a running timer again would postpone the keepalive frames at each change.
   if (!beat_.armed()) {
     ScheduleHeartbeat();
   }
@@ -68,8 +71,12 @@ Link* Links::FindMember(MemberId id) {
 }
 
 void Links::AddRemote(MemberId id, std::vector<std::string> urls) {
+  // A request without a sender ID names nobody to reply to. A member's own ID arrives if it has
+  // dialed its own address, and it needs no link to itself.
   const bool is_other_server = id != raft::kNoMember && id != context_.identity.self;
-  // The URLs come from a request's header. They must not replace those of a known peer.
+  // The URLs come from a request's header. They must not replace those of a known peer, or any
+  // sender could redirect that peer's messages to itself. A removed member gets no link, because
+  // Raft must not respond to it.
   const bool is_known = IsRemoved(id) || links_.contains(id);
   if (!is_other_server || is_known || urls.empty()) {
     return;

@@ -20,13 +20,16 @@ namespace mainstay::transport {
 namespace {
 
 // Maximum number of Raft messages that wait in outbox_ for the "peer" event loop. The loop empties
-// the queue each time it runs, so this limit is reached only on an overloaded machine.
+// the queue each time it runs, so this limit is reached only on an overloaded machine. The round
+// number bounds the memory that a stuck loop can hold.
 constexpr size_t kOutboxMax = 16384;
 // The caller of Send() may write up to this many bytes to the peers' sockets itself, instead of
-// waking the "peer" event loop. The limit covers a large pod for each of four followers.
+// waking the "peer" event loop. The limit covers a large Kubernetes Pod object for each of four
+// followers.
 constexpr size_t kShortSendBytesMax = 128 << 10;
 // A POST request, including a snapshot transfer, is aborted if the data that was sent gets no TCP
-// acknowledgment for this long.
+// acknowledgment for this long. The time is generous, because an aborted snapshot starts from the
+// beginning. Without a limit, TCP would retry a dead peer for many minutes.
 constexpr std::chrono::nanoseconds kTransferSilence = std::chrono::seconds(30);
 
 class NetworkImpl : public Network {
@@ -82,7 +85,10 @@ class NetworkImpl : public Network {
   ProbeTable probes_;
   Acceptor acceptor_;
   net::Server server_;
-  std::unique_ptr<Running> running_;  // Accessed only on the event loop for peer traffic.
+  // Only work that runs on the event loop for peer traffic uses this field, so it needs no lock.
+  // The caller of Send() may run that loop for a moment (PostShort()), but the loop lets only one
+  // thread at a time do so.
+  std::unique_ptr<Running> running_;
 
   Mutex mu_;
   // Posts work to the event loop for peer traffic. This pointer is null before Start() and after
@@ -98,13 +104,16 @@ class NetworkImpl : public Network {
 
 net::ServerOptions NetworkImpl::ServerSettings(const NetworkOptions& options) {
   net::ServerOptions out;
+  // With one loop, the links and the acceptor share their state without locks.
   out.loops = 1;
   out.loop_name = "peer";
   out.name = "peer";
   out.kind = net::ConnectionKind::kPeer;
   out.connections = options.connections;
   out.memory_bytes_max = options.memory_bytes_max;
-  out.idle_timeout = std::chrono::minutes(5);  // The same as on etcd's peer port.
+  // This frees the connections of clients that have vanished. The value is the ReadTimeout of
+  // etcd's HTTP server for peers.
+  out.idle_timeout = std::chrono::minutes(5);
   // Do not limit the size of request bodies, because a snapshot can be of any size. The handlers of
   // other requests enforce their own limits.
   out.body_bytes_max = SIZE_MAX;
@@ -121,7 +130,10 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
     : identity(std::move(who)),
       streams(loop,
               {.tls = network.client_tls_.get(),
-               // A stream is dialed again quickly, because an election may depend on it.
+               // An election may depend on a stream. A dial that gets no response is therefore
+               // repeated on a second socket at each keepalive interval, where the kernel would
+               // wait a second. A dial gets at least a second, so that a short election timeout
+               // does not keep a slow link from connecting.
                .dial_timeout = std::max<std::chrono::nanoseconds>(network.options_.election_timeout,
                                                                   std::chrono::seconds(1)),
                .redial_interval = network.times_.heartbeat,
@@ -130,7 +142,10 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
                .source_ip = network.options_.source_ip}),
       posts(loop,
             {.tls = network.client_tls_.get(),
-             // Other requests are less urgent, and get longer times.
+             // Other requests are less urgent, and get longer times. The dial timeout is etcd's.
+             // Half of `silence` is 7/16 of an election timeout. It is a compromise: two more dials
+             // fit into an election timeout, but many concurrent calls to a dead peer open few
+             // extra sockets.
              .dial_timeout = std::chrono::seconds(1) + network.options_.election_timeout,
              .redial_interval = network.times_.silence / 2,
              .handshake_timeout = ServerSettings(network.options_).handshake_timeout,
@@ -159,6 +174,7 @@ Status NetworkImpl::Listen() {
   MS_ASSIGN_OR_RETURN(client_tls_, net::NewTlsDialer(options_.client_tls));
   for (const std::string& text : options_.listen_urls) {
     MS_ASSIGN_OR_RETURN(const net::Url url, net::ParseUrl(text));
+    // The listener would otherwise have no certificate, and no peer could connect.
     if (url.tls && server_tls_ == nullptr) {
       return InvalidArgument(fmt::format(
           "{}: no certificate for the peer port; set --peer-cert-file and --peer-key-file", text));
@@ -172,6 +188,7 @@ Status NetworkImpl::Listen() {
     // check on a Unix socket, where clients have no IP address.
     listener.address_check =
         options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
+    // rafthttp is plain HTTP/1.1, and the peer port serves no gRPC.
     listener.protocols = net::Protocols::kHttpOnly;
     listener.http = &acceptor_;
     MS_RETURN_IF_ERROR(server_.Listen(std::move(listener)));
@@ -186,6 +203,8 @@ void NetworkImpl::Start(Host& host, ClusterId cluster, MemberId self, Members me
                     .cluster = cluster,
                     .version = options_.version,
                     .peer_urls = options_.advertise_urls};
+  // Posted work runs in order. The gate opens and the listeners accept only after this is posted,
+  // so that no message or request finds `running_` null.
   loop.Post(
       [this, &loop, &host, identity = std::move(identity), members = std::move(members)]() mutable {
         running_ = std::make_unique<Running>(*this, loop, host, std::move(identity));
@@ -213,6 +232,7 @@ void NetworkImpl::Stop() {
   std::promise<void> closed;  // It outlives the event loop, which Shutdown() ends.
   if (gate != nullptr) {
     server_.loops().front()->Post([&] {
+      // Posted work and new requests use `running_`, so both are shut out before it is destroyed.
       gate->Close();
       acceptor_.Close();
       running_ = nullptr;
@@ -241,7 +261,7 @@ void NetworkImpl::Send(std::vector<raft::Message> messages) {
   }
   const bool first = outbox_.empty();
   if (outbox_.size() + messages.size() > kOutboxMax) {
-    // Drop the oldest messages. Raft tolerates lost messages.
+    // Drop the oldest messages, which are the most likely to be outdated. Raft tolerates the loss.
     const size_t surplus = std::min(outbox_.size(), outbox_.size() + messages.size() - kOutboxMax);
     MS_LOG(kWarn, "dropped outgoing Raft messages because the peer event loop is overloaded")
         .Unsigned("count", surplus);
@@ -261,6 +281,7 @@ void NetworkImpl::Send(std::vector<raft::Message> messages) {
     // This also moves an earlier, short Drain() to the event loop's own thread.
     gate_->Post([this] { Drain(); });
   } else if (first) {
+    // If the outbox was not empty, a Drain() is already posted and takes these messages along.
     gate_->PostShort([this] { Drain(); });
   }
 }
@@ -274,6 +295,8 @@ void NetworkImpl::Drain() {
     outbox_bytes_ = 0;
     undelivered.swap(undelivered_);
   }
+  // The host is called outside `mu_`, because it may call Send(). The report makes Raft repeat the
+  // dropped appends.
   for (const MemberId peer : undelivered) {
     running_->context.host.OnUnreachable(peer);
   }
@@ -282,6 +305,8 @@ void NetworkImpl::Drain() {
 
 void NetworkImpl::SendSnapshot(raft::Message message, SnapshotSource snapshot) {
   OnLoop([message = std::move(message), snapshot = std::move(snapshot)](Running& running) mutable {
+    // Only a member may get the store's data. A failure is reported, because Raft would otherwise
+    // wait for the result forever.
     if (Link* const link = running.links.FindMember(message.to); link != nullptr) {
       link->SendSnapshot(std::move(message), std::move(snapshot));
     } else {
@@ -306,6 +331,7 @@ void NetworkImpl::SendCall(MemberId to,
           });
     }
   }
+  // This runs outside `mu_`, because `done` may send another call.
   done(Unavailable("the member is not running"));
 }
 

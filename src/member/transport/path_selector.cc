@@ -40,10 +40,18 @@ constexpr int64_t kUsualRoundTripMemory = 60;
 
 }  // namespace
 
-// A resting member notices a fault only when a ping is overdue, and then needs a few ticks to
-// search and to switch. `rest_` leaves five ticks for that, so that the detour is in use before a
-// follower can campaign. `steady_` trades a quick return against a flapping link, on which each
-// switch loses the messages in flight.
+// A resting member notices a fault only when a ping is overdue, after `rest_` + 1 ticks. The factor
+// 4/10 is a compromise: with the default of 10 ticks, it saves three of four pings, and a fault is
+// still noticed after half an election timeout. Searching and switching then take a few ticks,
+// however short the timeout is. The second term leaves five ticks for that, so that the detour is
+// in use before a follower can campaign.
+//
+// The factors 3 and 5 are round choices. `steady_` trades a quick return against a flapping link,
+// on which each switch loses the messages in flight. A longer `memory_` would detect rarer loss,
+// but would keep a repaired link marked as lossy for longer.
+//
+// `heard_at_` and `echoed_at_` start at the current tick, so that a new peer is not silent or
+// overdue before it could answer.
 PathSelector::PathSelector(const int64_t& tick, int64_t election_ticks)
     : tick_(&tick),
       election_(election_ticks),
@@ -92,7 +100,9 @@ bool PathSelector::SeesQueue() const {
   }
   const int64_t lag = newest_tick_ - incoming_.at(Path::Direct(Channel::kAppends)).peer_tick;
   const bool small_messages_queue = behind_ticks_ >= kBehindTicksMin && lag >= kLagPingsMin;
-  // A resting peer skips pings, so that many more ticks without a ping are normal.
+  // A resting peer skips pings, so that many more ticks without a ping are normal. The last full
+  // tick must be recent, or a path that was cut in the middle of a large message would count as
+  // congested forever.
   const int64_t full_ticks_min = kFullTicksMin + (peer_rests_ ? rest_ : 0);
   const auto receives_large_message = [&](const auto& path) {
     return path.second.full_ticks >= full_ticks_min && Since(path.second.full_at) <= 1;
@@ -134,6 +144,7 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
 }
 
 bool PathSelector::Lags(const Incoming& path, int64_t ahead) const {
+  // Several slow round trips may be the start of a queue that Slowed() does not show yet (I3).
   const int64_t patience = slow_trips_ >= kSlowTripsMin ? steady_ : PatienceFor(path.resting);
   const bool is_silent = Since(path.data_at) + ahead > patience;
   // If B is paused, all its paths are silent and none is overtaken. A detour would not help (I1).
@@ -178,8 +189,9 @@ void PathSelector::CompareRoundTrips() {
   usual_round_trip_ += (round_trip - usual_round_trip_) / (kUsualRoundTripMemory * election_);
 }
 
-// Pings on a detour count too. They mean that B is searching, and B needs A's answers at every
-// tick.
+// Resting delays the detection of a fault, and gives too few pings to measure loss. So any recent
+// sign of trouble prevents it. Pings on a detour count too. They mean that B is searching, and B
+// needs A's answers at every tick.
 bool PathSelector::Calm() const {
   return !reported_lossy_ &&
          Since(std::max({troubled_at_, interrupted_at_, late_at_, detour_heard_at_})) > steady_;
@@ -217,6 +229,7 @@ void PathSelector::Tick(bool congested) {
   congested_ = congested;
   CompareRoundTrips();
   const Incoming& appends = incoming_.at(Path::Direct(Channel::kAppends));
+  // The tick count has just risen, so data from the interval that has ended is one tick old.
   const bool behind = Since(appends.data_at) <= 1 && appends.peer_tick < newest_tick_;
   behind_ticks_ = behind ? behind_ticks_ + 1 : 0;
   for (auto& [path, incoming] : incoming_) {
@@ -224,12 +237,14 @@ void PathSelector::Tick(bool congested) {
     MS_CHECK(!incoming.broken || newest_tick_ - incoming.peer_tick >= kLagPingsMin);  // I1
   }
   CountDelays();
-  // As on a stream, a peer stops being active after an election timeout of silence.
+  // As on a stream, a peer stops being active after an election timeout of silence. A dead peer
+  // would otherwise keep counting toward the quorum in health checks.
   if (Since(detour_heard_at_) >= election_) {
     detour_heard_since_ = kNever;
   }
   if (Silent()) {
     // B may come back as etcd, which knows only the streams and sends no ping that ends the detour.
+    // For the same reason, B's last report of loss would never be withdrawn.
     working_.clear();
     chosen_ = {Path::Direct(Channel::kMessages), Path::Direct(Channel::kAppends)};
     reported_lossy_ = false;
@@ -311,6 +326,8 @@ Path PathSelector::Choose(Channel stream) const {
       oldest = path;
     }
   }
+  // The path that has worked longest is the least likely to flap. If none works, a switch gains
+  // nothing.
   return oldest.value_or(current);
 }
 
@@ -318,6 +335,7 @@ bool PathSelector::InDoubt() const {
   // A resting member does not wait for echoes. It learns of a lost ping from the peer's search.
   const bool peer_searches = Since(rested_at_) <= patience_ && Since(detour_heard_at_) <= 1;
   const bool echo_is_overdue = Since(echoed_at_) > PatienceFor(peer_rests_);
+  // If B no longer lists a chosen path, no alternative is known, and only a search can find one.
   const bool chosen_paths_work = working_.contains(chosen_[0]) && working_.contains(chosen_[1]);
   // The search continues during a detour. Its pings keep the detour and its alternatives listed.
   return peer_searches || echo_is_overdue || !chosen_paths_work || detoured();
@@ -344,7 +362,9 @@ bool PathSelector::Pads(Channel channel) const {
 }
 
 // A hop is always direct, so that an envelope passes at most one relay. It never uses the `message`
-// stream, where relayed appends would delay the heartbeats of a healthy link.
+// stream, where relayed appends would delay the heartbeats of a healthy link. The path of A's own
+// appends comes first, because a channel that they have left may pass only small packets (see
+// Pads()).
 std::optional<Channel> PathSelector::HopChannel() const {
   if (report_tick_ == 0) {
     return std::nullopt;  // B has never answered a ping, so it may not understand envelopes.
@@ -363,7 +383,7 @@ PathStatus PathSelector::status() const {
   PathStatus out{.lossy = reported_lossy_ || Since(lossy_at_) <= memory_,
                  .via = std::max(chosen_[0].via, chosen_[1].via)};
   // POST requests also bridge the time in which a stream is reopened. Only their lasting use
-  // counts.
+  // counts, or each reconnection would be reported to the operator as a broken link.
   out.bypassed = out.via != raft::kNoMember || Since(direct_at_) > memory_;
   out.unsteady = delayed_ || Since(late_at_) <= steady_;
   out.congested = congested_;

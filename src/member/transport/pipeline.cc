@@ -42,9 +42,12 @@ class Pipeline::Post : public Requester {
     const bool delivered = ended.ok() && status_ == kHttpNoContent;
     if (ended.ok() && !delivered) {
       if (SaysRemoved(status_, body_)) {
+        // A removed member may never receive the entry that removed it, and would keep campaigning.
         link_.context.host.OnRemoved(link_.remote);
       }
-      // As in etcd, only a mismatch of the cluster or the version is an error.
+      // Status 412 reports a mismatch of the cluster ID, the version, the lineage or the receiver.
+      // It is logged as an error, because it usually needs an operator. etcd does so for the first
+      // two.
       pipeline_.LogRefusal(
           status_ == kHttpPreconditionFailed ? LogLevel::kError : LevelOfRefusal(status_, body_),
           fmt::format("{} ({})", body_.substr(0, body_.find('\n')), status_));
@@ -58,6 +61,7 @@ class Pipeline::Post : public Requester {
       pipeline_.mismatches_.Reset();
       link_.events.OnSent(bytes_);
     } else {
+      // As in etcd, a rejection also moves on to the next URL. This one may lead to another server.
       link_.urls.Failed(url_);
     }
     // Done() destroys this object, so it must be the last statement.
@@ -74,6 +78,7 @@ Pipeline::Pipeline(LinkRef link) : link_(link) {}
 Pipeline::~Pipeline() = default;
 
 bool Pipeline::Offer(raft::Message& message) {
+  // A dead peer must not make the queue grow without bound. Raft repeats what it still needs.
   if (queue_.size() >= kPipelineQueueMax || link_.urls.size() == 0 ||
       mismatches_.Paused(link_.context.loop.now())) {
     return false;
@@ -109,6 +114,8 @@ void Pipeline::Done(Post* post, bool delivered, bool reached) {
   MS_CHECK(posts_.erase(post) == 1);  // Each request completes exactly once (invariant I1).
   reached_ = reached;
   if (!delivered) {
+    // The message is not sent again. It may have arrived, and a proposal must not be applied twice.
+    // The report makes Raft repeat what is safe to repeat.
     link_.events.OnDropped(1);
   }
   StartSome();

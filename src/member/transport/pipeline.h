@@ -4,7 +4,7 @@
 // Invariants  I1 Each POST request completes exactly once.
 // Threads     All methods run on the "peer" event loop.
 // Limits      At most kPipelinePostsMax requests run at once, and kPipelineQueueMax messages wait.
-//             A request times out after LinkTimes::write.
+//             Both numbers are etcd's. A request times out after LinkTimes::write.
 #pragma once
 
 #include <deque>

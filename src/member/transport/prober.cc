@@ -17,7 +17,7 @@ namespace mainstay::transport {
 namespace {
 
 constexpr std::string_view kRoundTrips = "etcd_network_peer_round_trip_time_seconds";
-// etcd warns at the same difference.
+// etcd warns at the same difference, so operators get the warning in the same cases.
 constexpr std::chrono::nanoseconds kClockDifferenceMax = std::chrono::seconds(1);
 // The ProbeTable gets the least round-trip time of this many probes, because a single probe can
 // include the time to connect. More probes would show a link that has become slow later.
@@ -38,10 +38,12 @@ std::optional<WallTime> ParseProbeResponse(std::string_view json) {
     return std::nullopt;
   }
   // Clamp the time that the peer sent, so that an absurd value cannot overflow the calculation of
-  // the clock drift.
+  // the clock drift. The upper bound lies in the year 2116, and leaves half of the range for that
+  // calculation.
   return WallTime(std::clamp<int64_t>(absl::ToUnixNanos(now), 0, INT64_MAX / 2));
 }
 
+// The histogram has etcd's name and buckets, so that existing dashboards and alerts work.
 Prober::Prober(LinkRef link)
     : Requester(link),
       labels_({{"To", HexId(link.remote.value())}}),
@@ -73,8 +75,11 @@ void Prober::Probe() {
   net::ClientRequest request;
   request.path = "/raft/probing";
   request.headers = HeadersOf(link_.context.identity);
-  // A probe must end before the next one replaces it, or its failure would never be reported.
+  // A probe must end before the next one replaces it, or its failure would never be reported. Any
+  // fraction below 1 would do.
   request.timeout = kProbeInterval * 3 / 4;
+  // On a new connection, the probe would measure the TCP and TLS handshakes too. It uses the client
+  // of the streams, and so also keeps a connection ready for EnvelopePoster.
   request.reuse = true;
   Start(link_.context.streams, link_.urls.Pick(), std::move(request));
 }
@@ -84,7 +89,9 @@ void Prober::OnEnd(const net::Ended& ended) {
       ended.ok() && status_ == kHttpOk ? ParseProbeResponse(body_) : std::nullopt;
   if (theirs) {
     const std::chrono::nanoseconds round_trip = link_.context.loop.clock().Now() - sent_at_;
-    // Smooth the round-trip time as etcd and TCP (RFC 6298) do.
+    // Smooth the round-trip time as etcd and TCP (RFC 6298) do. A new sample has the weight 1/8, so
+    // one slow probe does not set off an alert. The first is taken as it is, or the result would
+    // start far too low.
     smoothed_ = smoothed_.count() == 0 ? round_trip : (7 * smoothed_ + round_trip) / 8;
     round_trips_.Observe(Seconds(smoothed_));
     healthy_ = true;
@@ -116,6 +123,7 @@ void Prober::OnEnd(const net::Ended& ended) {
         .Duration("rtt", smoothed_)
         .Error(reason);
   }
+  // Move on to the peer's next URL, so that one dead address does not hide a working one.
   link_.urls.Failed(url_);
 }
 

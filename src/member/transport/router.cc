@@ -29,7 +29,8 @@ namespace {
 constexpr std::array<char, 10'000> kPingPadding{};
 // Bounds the work and the memory for parsing a header. A real one is far smaller.
 constexpr size_t kEnvelopeHeaderBytesMax = 64 << 10;
-// A call with a larger body travels with the appends, so that it cannot delay heartbeats.
+// A call with a larger body travels with the appends, so that it cannot delay heartbeats. The round
+// number is ample for a lease renewal, which must not wait behind appends.
 constexpr size_t kSmallBodyBytesMax = 1024;
 // The pause before a lease renewal that may have been lost is sent again. After a single tick, the
 // renewal may have been under way for almost no time.
@@ -38,7 +39,9 @@ constexpr int64_t kRepeatTicks = 2;
 // timeouts. Resting saves processor time but delays a detour, so a short gap between requests must
 // not start it.
 constexpr int64_t kIdleElectionTimeouts = 2;
-// A report counts as recent for this many election timeouts, which outlasts a detour's search.
+// A report counts as recent for this many election timeouts. That outlasts the search for a detour,
+// so a cut link does not void the report. Without an expiry, the last report of a dead peer would
+// keep its free space and its need for a relay in effect.
 constexpr int64_t kRecentElectionTimeouts = 3;
 // A member is "starved" if it is short of processor time. It then has long pauses at irregular
 // intervals, so each pause counts for this many election timeouts more than other signs do.
@@ -71,7 +74,9 @@ void WriteReport(const member::Report& report, PeerReport& out) {
   out.set_objection(space.objection);
 }
 
-// Limits the peer's numbers, so that calculations with them cannot overflow.
+// Durations are cut, so that calculations with them cannot overflow. The peers' disk limits and
+// index budgets also limit this member's store. So a negative disk limit is raised to 0, and a
+// missing index budget, which reads as 0, must not mean that no key fits.
 member::Report ReadReport(const PeerReport& in) {
   const auto span = [](uint64_t ns) {
     return member::Span(std::min<uint64_t>(ns, kReportedSpanMax.count()));
@@ -181,9 +186,12 @@ class Router final : public Peers, private Host {
   void OnEtcdStream(MemberId id) override {
     MutexLock lock(mu_);
     if (Peer* const peer = Find(id)) {
+      // The peer may have been rolled back to etcd, and its last report then no longer applies.
       peer->latest = {.runs_etcd = true};
     }
   }
+  // A lost or replaced connection may have held envelopes. OnInterrupted() makes TickCalls() repeat
+  // the open lease renewals, which would otherwise wait for their deadlines.
   void OnUnreachable(MemberId id) override {
     WithPaths(id, [](PathSelector& paths) { paths.OnInterrupted(); });
     host_->OnUnreachable(id);
@@ -319,6 +327,8 @@ void Router::Track(const Members& members) {
   }
 }
 
+// A peer that is heard only on a detour is active too. It would otherwise count as down, although
+// it takes part in the quorum.
 MonoTime Router::ActiveSince(MemberId id) const {
   if (const MonoTime since = p_.network.ActiveSince(id); since != kNever) {
     return since;
@@ -548,6 +558,7 @@ void Router::OnPing(const EnvelopeHeader& header, Path path) {
     if (std::exchange(peer->process, header.origin_process()) != header.origin_process()) {
       peer->paths = PathSelector(tick_, p_.election_ticks);
     }
+    // Only the newest ping counts, so that an older one from a slower path cannot undo a report.
     if (peer->paths.OnPing(path, ping, now)) {
       peer->latest = {.report = ReadReport(in.report()), .recent = true};
       peer->reported_at = tick_;
@@ -595,6 +606,7 @@ bool Router::OnMessage(raft::Message message) {
     return host_->OnMessage(std::move(message));
   }
   EnvelopeHeader header;
+  // An envelope that is dropped on purpose yields true, because false reports a full receive queue.
   if (message.extension.size() > kEnvelopeHeaderBytesMax ||
       !wire::Parse(message.extension.view(), &header)) {
     MS_LOG(kWarn, "dropped a malformed envelope").Hex("from", message.from.value());
@@ -639,7 +651,8 @@ void Router::Forward(raft::Message envelope, const EnvelopeHeader& header) {
     const std::optional<Channel> channel =
         target != nullptr ? target->paths.HopChannel() : std::nullopt;
     // Only the origin may ask for a relay (I2). The target relies on this check too, because it
-    // cannot see who has sent the envelope to the relay.
+    // cannot see who has sent the envelope to the relay. The sender must also be a member, so that
+    // a removed one cannot reach the cluster through this relay.
     const bool comes_from_origin = MemberId(header.origin()) == envelope.from;
     if (!channel || !comes_from_origin || !peers_.contains(envelope.from)) {
       return;
@@ -660,6 +673,7 @@ bool Router::Admit(const EnvelopeHeader& header, Path path) {
   {
     MutexLock lock(mu_);
     Peer* const peer = Find(origin);
+    // Only a member is trusted to have checked the origin (see Forward()).
     const bool relay_is_unknown = path.relayed() && !peers_.contains(path.via);
     // The process 0 would match a peer whose process has not been checked yet.
     if (peer == nullptr || relay_is_unknown || header.origin_process() == 0) {
@@ -701,13 +715,19 @@ void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, 
   }
   const bool renews = kLeaseRenewRoute.Matches(call.path);
   Output out;
+  // The host may be used only between Start() and Stop(). A call to a peer of another lineage goes
+  // over HTTP, where Caller lets only the calls that compare lineages pass.
   const bool refused = running_.load() && host_->Refuses(to);
   {
     MutexLock lock(mu_);
     const Peer* const peer = Find(to);
     // A peer whose process is unknown has sent no ping, and may be etcd.
     const bool takes_envelopes = peer != nullptr && peer->process != 0 && !refused;
+    // Serve() would reject a larger call. Beyond either limit, the call goes over HTTP and is
+    // subject to the limits there.
     const bool within_limits = calls_.size() < kCallsMax && call.body.size() <= kCallBytesMax;
+    // Without pings from the peer, no path is known to work. The only attempt is then better spent
+    // on HTTP, which at least reports a refused connection at once.
     const bool needs_detour = takes_envelopes && peer->paths.Troubled() && peer->paths.Responds();
     if (takes_envelopes && within_limits && (renews || needs_detour)) {
       const uint64_t id = ++last_call_;
@@ -757,10 +777,14 @@ void Router::TickCalls(MonoTime now, Output& out) {
         // repeated, so it fails now instead of at its deadline. A renewal waits for a path.
         failed.emplace_back(open.to, id, Unavailable("the contact with the member was lost"));
       } else if (renews && peer->paths.MayHaveLost() && tick_ - open.sent_at >= kRepeatTicks) {
+        // The lease may expire before this renewal's deadline, so it is repeated. While the peer
+        // sends no pings, copies would only pile up on a dead path.
         if (peer->paths.Responds()) {
           PackCall(*peer, id, open, out);
         }
-        // With a wrong MTU, all paths may be stuck behind entries while a small request passes.
+        // With a wrong MTU, all paths may be stuck behind entries while a small request passes. One
+        // request suffices, because TCP retransmits it. One for each repetition would open ever
+        // more connections.
         if (!std::exchange(open.dialed, true)) {
           to_dial.emplace_back(open.to, id, open.call, open.deadline - now);
         }
@@ -795,7 +819,8 @@ void Router::Complete(MemberId from, uint64_t id, StatusOr<CallResponse> result)
   done(std::move(result));
 }
 
-// Serves a call that has arrived in an envelope, with the same limits as for a call over HTTP.
+// Serves a call that has arrived in an envelope, with the same limits as for a call over HTTP. A
+// detour would otherwise let a peer hold any number of calls and any amount of memory here.
 void Router::Serve(const EnvelopeHeader& header, const Buffer& body) {
   const MemberId origin(header.origin());
   const EnvelopeHeader::Request& request = header.request();

@@ -51,7 +51,7 @@ struct RouterParams {
 std::unique_ptr<Peers> NewRouter(RouterParams params);
 
 // Returns the Raft message in `envelope` if the envelope is on its first hop, and otherwise
-// nullopt.
+// nullopt. The simulator uses this to see each Raft message once, even if it takes a detour.
 std::optional<raft::Message> MessageSentIn(const raft::Message& envelope);
 
 }  // namespace mainstay::transport
