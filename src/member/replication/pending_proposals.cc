@@ -50,7 +50,8 @@ void PendingProposals::AddForwarded(std::vector<PendingProposal> proposals) {
   size_t count = 0;
   size_t bytes = 0;
   for (const PendingProposal& held : held_) {
-    // This member's own proposals have their own limit.
+    // Only forwarded proposals count, which have the ID 0. Otherwise the writes of this member's
+    // clients, which have their own limit, could keep out those of all other members.
     count += held.waiter.id == 0 ? 1 : 0;
     bytes += held.waiter.id == 0 ? held.data.size() : 0;
   }
@@ -93,7 +94,8 @@ bool PendingProposals::Run() {
     OnNewLeader(c_.clock.Now());
   }
   // A held proposal may have waited for seconds. If its client has left and has written a newer
-  // value through another member, the proposal would overwrite that value.
+  // value through another member, the proposal would overwrite that value. Without `retry_`, no
+  // proposal of an earlier round is passed on below, so the scan can be saved.
   if (retry_) {
     DropAbandoned();
   }
@@ -200,6 +202,7 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
     return waiter;
   }
   const StatusOr<raft::ConfChange> change = raft::DecodeConfChange(entry.data);
+  // This member proposes only well-formed changes of this type, so no request waits for others.
   if (entry.type != raft::EntryType::kConfChange || !change.ok()) {
     return std::nullopt;
   }
@@ -250,14 +253,16 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   stamps_.Tick(now);
   // A leader can drop a proposal without notice. After an election timeout, such a proposal must no
   // longer keep the write window closed. While the stamps may still repeat a proposal, the window
-  // stays as it is, because more writes would only add to the backlog.
+  // stays as it is, because more writes would only add to the backlog. An election timeout is far
+  // longer than a normal commit takes.
   if (stamps_.undelivered_since() == kNever && !stamps_.awaits_proof()) {
     scheduler_.Abandon(now - c_.options.election_timeout);
   }
   scheduler_.Tick(now);
   std::erase_if(held_, [&](PendingProposal& p) {
-    // A write waits for a leader until its deadline, so that an election does not fail it. A
-    // configuration change would wait for a whole minute (kMemberChangeTimeMax), so it fails early.
+    // A write waits for a leader until its deadline, so that an election does not fail it. The
+    // deadline of a configuration change is a whole minute (kMemberChangeTimeMax). It therefore
+    // fails after an election timeout without a leader, so that its client can try another member.
     const bool cut_off =
         p.type != raft::EntryType::kNormal && leaderless >= c_.options.election_timeout;
     if (p.waiter.deadline > now && !cut_off) {
@@ -282,6 +287,8 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
 void PendingProposals::RepeatConfChanges() {
   std::erase_if(conf_changes_, [this](const ProposedConfChange& change) {
     const bool conditional = change.checked_at != Index(0);
+    // A change that nobody awaits is not repeated either. Its operator has seen it fail, and would
+    // not expect the membership to change afterward.
     if (!waiters_.IsAwaited(change.id) || (conditional && change.checked_at < last_conf_change_)) {
       if (std::optional<Waiter> waiter = waiters_.Take(change.id)) {
         c_.replies.Add(waiter->responder, Error::kCanceled);
@@ -306,7 +313,8 @@ void PendingProposals::RepeatConfChanges() {
 // dropped is committed before the first entry of the new term. So this function waits until an
 // entry of the new term is committed and an election timeout has passed. It then fails the requests
 // from before the leader change that are still waiting. The error is a timeout, because their
-// outcome is not certain.
+// outcome is not certain: a proposal without a stamp may still be on its way, and the new leader
+// would append it. The election timeout gives such a proposal time to commit.
 void PendingProposals::FailLostWithLeader(MonoTime now) {
   const Leadership& leadership = c_.shared.leadership;
   if (!unsettled_leader_since_) {
@@ -324,8 +332,10 @@ void PendingProposals::FailLostWithLeader(MonoTime now) {
   }
 }
 
-// Chooses the error for a request that timed out. The checks are in etcd's order
-// (server/etcdserver/server.go, parseProposeCtxErr).
+// Chooses the error for a request that timed out. All three errors mean that the outcome is
+// unknown, and differ only in the likely cause that they name. The checks and their order follow
+// etcd (server/etcdserver/server.go, parseProposeCtxErr). Unlike etcd, a member without a leader
+// reports a lost connection, and not a plain timeout.
 Error PendingProposals::TimeoutError(const Waiter& waiter) const {
   // The request began during the election that this member has won, which takes up to two election
   // timeouts.
@@ -334,6 +344,8 @@ Error PendingProposals::TimeoutError(const Waiter& waiter) const {
     return Error::kTimeoutDueToLeaderFail;
   }
   const Leadership& leadership = c_.shared.leadership;
+  // A leader needs a quorum for the request, and a follower needs its leader. If that connection
+  // was down at any time since the request began, the request may have been lost there.
   const bool connected = leadership.leads()
                              ? c_.QuorumConnectedSince(waiter.started)
                              : c_.peers.ActiveSince(leadership.leader()) <= waiter.started;

@@ -55,7 +55,9 @@ void PendingReads::OnResult(const raft::ReadResult& result) {
   }
   Group& group = found->second;
   if (result.outcome != raft::ReadOutcome::kOk) {
-    // Any index that a leader confirms later is valid for these reads too.
+    // The leader was lost or has changed. The reads ask again instead of failing, because any index
+    // that a leader confirms later is valid for them too. Without a leader, RequestReadIndexes()
+    // asks once there is one.
     group.requested = c_.core.leader() != raft::kNoMember;
     if (group.requested) {
       c_.core.ReadIndex(result.token);
@@ -70,7 +72,8 @@ void PendingReads::OnResult(const raft::ReadResult& result) {
 
 void PendingReads::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   // A member that stays without a leader is probably partitioned. An early error lets its clients
-  // try another member, and a read is always safe to repeat.
+  // try another member, and a read is always safe to repeat. A shorter wait than an election
+  // timeout would fail reads during an ordinary election.
   const bool cut_off = leaderless >= c_.options.election_timeout;
   for (auto it = groups_.begin(); it != groups_.end();) {
     std::erase_if(it->second.reads, [&](PendingRead& read) {
@@ -87,6 +90,7 @@ void PendingReads::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
 
 void PendingReads::Fail(PendingRead& read, Error error, Counter& counter) {
   counter.Add();
+  // A failed read never reaches the applier, which counts down for the successful ones.
   MS_CHECK_GT(c_.shared.reads_pending.fetch_sub(1), 0u);
   c_.replies.Add(read.responder, error);
 }

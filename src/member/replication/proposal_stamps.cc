@@ -127,6 +127,7 @@ void StampSender::Tick(MonoTime now) {
   std::erase_if(stamped_, [this](const Stamped& one) { return !waiters_.Contains(one.id); });
   const auto oldest =
       std::ranges::find_if(stamped_, [this](const Stamped& one) { return Undelivered(one); });
+  // No request needs any of the batches so far, so the leader must not wait for their numbers.
   if (oldest == stamped_.end()) {
     settled_below_ = next_sequence_;
     undelivered_since_ = kNever;
@@ -149,7 +150,9 @@ void StampSender::OnReconnected() {
   }
 }
 
-// One probe runs at a time. Raft repeats the ReadIndex request itself if that is lost.
+// One probe runs at a time. Raft repeats the ReadIndex request itself if that is lost. A second
+// probe would have the same token, so its result could not be told from that of the first. Batches
+// that are merely slow would then be repeated.
 void StampSender::Probe() {
   if (probed_below_ == 0 && LeaderChecksStamps()) {
     probed_below_ = next_sequence_;
@@ -262,6 +265,8 @@ bool StampReceiver::Record(MemberId from, const MessageExtension& stamp) {
     c_.core.StepDown();
     return false;
   }
+  // A heartbeat acknowledges only one session. If a delayed batch of an ended session displaces the
+  // current one here, the sender's next batch or repetition corrects that.
   latest_session_[from] = stamp.session();
   Session& session = sessions_[{from, stamp.session()}];
   // Raises `closed_below` to `number`, and on past the batches that follow it without a gap.
@@ -295,7 +300,8 @@ bool StampReceiver::Record(MemberId from, const MessageExtension& stamp) {
 
 void StampReceiver::Acknowledge(const raft::Message& message, MessageExtension& extension) const {
   extension.set_checks_stamps(true);
-  // Until the first stamp of a term arrives, the table still describes an earlier term.
+  // Until the first stamp of a term arrives, the table still describes an earlier term, and says
+  // nothing about the batches that were sent in this one.
   if (const auto latest = latest_session_.find(message.to);
       latest != latest_session_.end() && message.term == term_) {
     extension.set_acknowledged_session(latest->second);

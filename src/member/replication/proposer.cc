@@ -60,7 +60,8 @@ void Proposer::RaiseNoSpace() {
 // for example while it ran etcd, which skips them. An edit of A's outdated table would then undo
 // those changes. So A first asks the other members for the versions of their tables.
 void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal) {
-  // A member that is down delays each change by up to this time.
+  // A member that is down delays each change by up to this time. It is a round number. With a
+  // shorter one, a slow member's missing answer would fail the change more often.
   constexpr std::chrono::seconds kPeerTimeout{1};
   auto decide = [this, table = std::move(base),
                  change = std::move(proposal)](const MemberResponses& peers) mutable {
@@ -68,9 +69,10 @@ void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Propos
       if (Json(peer.body())["quota-version"].Unsigned() > table->version) {
         return change.responder.Send(Error::kCanceled);
       }
-      // A connected member that gives no answer may have a newer table, so the change must wait.
-      // Neither a member that is down nor a proxy that blocks the route (status 4xx) may block all
-      // changes.
+      // A connected member that gives no answer may have a newer table, so the change fails. There
+      // are two exceptions, because one such member would otherwise block every change for as long
+      // as it stays that way: a member that is down, and one behind a proxy that blocks the route
+      // (status 4xx).
       const bool should_respond =
           c_.peers.ActiveSince(peer.member) != kNever && peer.status() / 100 != 4;
       if (peer.support() == Support::kUnknown && should_respond) {
@@ -100,6 +102,8 @@ PendingProposal Proposer::Encode(Proposal& proposal, MonoTime now) {
   }
   PendingProposal out;
   out.work_bytes = proposal.work_bytes;
+  // The estimate of an expensive request's work holds only while the store stays below this size.
+  // The scheduler refuses the request beyond it, because applying it could stall every member.
   if (proposal.growth_bytes_max != 0) {
     out.store_bytes_max = c_.shared.store_used_bytes.load() + proposal.growth_bytes_max;
   }
@@ -124,6 +128,8 @@ void Proposer::Propose(std::span<Proposal> batch) {
   const MonoTime now = c_.clock.Now();
   absl::InlinedVector<PendingProposal, 8> ready;
   for (Proposal& proposal : batch) {
+    // A change of the prefix quotas is no ordinary write. It takes no turn in the scheduler, so
+    // that an operator can set a quota against a running flood.
     if (proposal.kind == kQuotaRequestKind) {
       ProposeQuotaChange(space_.quota_table(), std::move(proposal));
       continue;
@@ -148,6 +154,8 @@ void Proposer::Propose(std::span<Proposal> batch) {
 }
 
 void Proposer::ReadBarrier(Responder responder) {
+  // A member that does not serve, for example because its store is faulty, must not let the read
+  // proceed. An immediate error sends the client to another member.
   if (const Error error = checks_.CheckServing(); error != Error::kOk) {
     return responder.Send(error);
   }
@@ -166,6 +174,8 @@ void Proposer::ProposeOwn(RequestKind kind, Buffer request, Term only_term, Resp
 
 void Proposer::ProposeAtOnce(Proposal proposal, Term only_term) {
   PendingProposal encoded = Encode(proposal, c_.clock.Now());
+  // The checks of load and space are skipped, because these proposals include the remedies, such as
+  // compactions and lease revocations. The entry itself must still be acceptable to all members.
   if (const Error error = checks_.CheckEntry(proposal, encoded.waiter.id); error != Error::kOk) {
     return encoded.waiter.responder.Send(error);
   }
@@ -190,6 +200,7 @@ void Proposer::ProposeConfChange(raft::ConfChange change, Index checked_at, Resp
 }
 
 void Proposer::SubmitOwn(PendingProposal proposal) {
+  // A member that is not running may never take the proposal from the inbox.
   if (!c_.shared.accepting.load(std::memory_order_acquire)) {
     return proposal.waiter.responder.Send(Error::kStopped);
   }

@@ -16,10 +16,13 @@ namespace {
 
 // If the driver falls behind by more than this many ticks, it skips the missed ticks. This happens
 // when the whole process is paused. Running the missed ticks at once would expire Raft's election
-// timer before any heartbeat could arrive.
+// timer before any heartbeat could arrive. One missed tick is ordinary scheduling jitter, and is
+// made up so that Raft's timers stay accurate.
 constexpr int kRaftTicksLateMax = 1;
 // RunOnce() takes only a few microseconds if at most this many requests and messages are waiting.
 // The thread that queued them may then call RunOnce() itself instead of waking the raft thread.
+// That saves the latency of a thread switch. With more work, it would keep that thread from its own
+// connections for too long. The number is a round choice between the two.
 constexpr size_t kShortMax = 8;
 
 size_t EntryBytesOf(const raft::Message& message) {
@@ -97,7 +100,9 @@ bool RaftDriver::Step(raft::Message message) {
     return true;
   }
   // Limit the total size of the queued entries. A message without entries, such as a heartbeat or a
-  // vote, is exempt from this limit, so that a flood of entries cannot cause an election.
+  // vote, is exempt from this limit, so that a flood of entries cannot cause an election. The test
+  // uses the size before this message, so that even a message above the limit gets through when the
+  // queue is empty.
   const size_t bytes = EntryBytesOf(message);
   const bool fits =
       bytes == 0 || message_bytes_.fetch_add(bytes) < c_.options.budgets.received_entry_bytes;
@@ -256,8 +261,11 @@ bool RaftDriver::SoleVoter() const {
   return c_.conf_state.voters.size() == 1 && c_.conf_state.voters.front() == c_.self;
 }
 
-// Starts an election immediately if this member is the only voter. etcd gets the same effect by
-// fast-forwarding its ticks. For larger clusters see MaybeShortenElectionTimeout().
+// Starts an election immediately if this member is the only voter, because there is no other leader
+// to wait for. etcd gets the same effect by fast-forwarding its ticks. Unlike in etcd,
+// --initial-election-tick-advance=false turns this off too. Only a follower campaigns, because a
+// candidate would restart the election whose vote it is still syncing. For larger clusters see
+// MaybeShortenElectionTimeout().
 void RaftDriver::CampaignIfAlone() {
   if (c_.options.initial_election_tick_advance && SoleVoter() &&
       c_.core.role() == raft::Role::kFollower) {
@@ -267,7 +275,9 @@ void RaftDriver::CampaignIfAlone() {
 
 // Speeds up the first election after startup by shortening the election timeout once a majority of
 // the voters is connected. This does not disrupt an existing leader, because its heartbeat arrives
-// before the shortened timeout expires.
+// before the shortened timeout expires. Without a majority, an early election could only fail. Once
+// a leader has been seen, the full timeout applies, so that a reconnection does not cause a
+// needless election.
 void RaftDriver::MaybeShortenElectionTimeout() {
   if (c_.options.initial_election_tick_advance && !progress_.seen_leader &&
       c_.QuorumConnectedSince(c_.clock.Now())) {
@@ -351,8 +361,8 @@ void RaftDriver::OnMessage(raft::Message& message) {
   if (!message.entries.empty()) {
     const size_t bytes = EntryBytesOf(message);
     message_bytes_ -= bytes;
-    // A leader with more memory may send more than this member can hold. It repeats what is
-    // dropped.
+    // Entries stay in memory until the WAL has synced them. A leader with more memory and a faster
+    // disk could send more than this member can hold. It repeats what is dropped.
     if (message.type == raft::MessageType::kApp &&
         c_.core.unpersisted_bytes() > c_.options.budgets.received_entry_bytes) {
       return;
@@ -373,7 +383,8 @@ void RaftDriver::OnMessage(raft::Message& message) {
     message.term = Term(0);  // The stamp has been checked, and Raft takes no proposal with a term.
   }
   // The core ignores such a vote silently. The operator would see running members that elect no
-  // leader, and no reason for it.
+  // leader, and no reason for it. Pre-votes are watched because they come first, and the election
+  // never gets past them.
   if (message.type == raft::MessageType::kPreVoteResp &&
       !c_.core.Counts(message.from, message.directory) && vote_warnings_.Allow(c_.clock.Now())) {
     MS_LOG(kWarn, "not counting a vote from a data directory that does not hold its member's place")
@@ -396,8 +407,8 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
     case raft::MessageType::kHeartbeat:
     case raft::MessageType::kApp:
       progress_.heard_leader = true;
-      // The flag also shows that the message has an extension. Those of etcd and most appends do
-      // not.
+      // Messages from etcd and most appends have no extension, and their `leader_commit` would read
+      // as 0. Every extension from a Mainstay leader has this flag, so it tells the two apart.
       if (extension.checks_stamps()) {
         progress_.leader_commit = Index(extension.leader_commit());
         proposals_.stamps().OnLeaderMessage(message.term, extension);
@@ -407,6 +418,9 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
       if (c_.core.role() == raft::Role::kLeader) {
         progress_.responded.insert(message.from);
       }
+      // Only a response that Raft would count proves that no other leader exists. A directory
+      // without its member's place proves nothing, because the holder may be voting for another
+      // leader.
       if (message.term == c_.core.term() && c_.core.Counts(message.from, message.directory)) {
         NoteFollowerHeard(message.from);
       }
@@ -424,6 +438,7 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
 // response, because the whole quorum is known to have responded only at or after that time.
 void RaftDriver::NoteFollowerHeard(MemberId follower) {
   const raft::Voters& voters = c_.conf_state.voters;
+  // A learner has no vote, so its response does not rule out another leader.
   if (std::ranges::count(voters, follower) == 0) {
     return;
   }
@@ -431,6 +446,7 @@ void RaftDriver::NoteFollowerHeard(MemberId follower) {
     heard_since_ = c_.clock.Now();
   }
   heard_.insert(follower);
+  // The 1 stands for the leader itself.
   if (std::ssize(heard_) + 1 >= membership::QuorumOf(std::ssize(voters))) {
     c_.shared.leadership.OnQuorumHeard(heard_since_);
     heard_.clear();
@@ -456,6 +472,8 @@ void RaftDriver::OnEvent(const PeerEvent& event) {
     case kConnected:
       c_.core.ReportConnected(event.peer);
       if (event.peer == c_.core.leader()) {
+        // The old connection may have lost forwarded proposals. Find out now, and not after a
+        // timer.
         proposals_.stamps().OnReconnected();
       }
       MaybeShortenElectionTimeout();
@@ -482,7 +500,8 @@ void RaftDriver::OnLogRead(LogRead& read) {
     // longer needed, so report an empty result.
     c_.core.LogRead(read.request, {});
   } else if (read.request.reader == c_.self) {
-    // This member cannot read committed entries from its own WAL, so it cannot continue.
+    // This member cannot read committed entries from its own WAL, so it cannot continue. A
+    // transient disk error asks for a restart, which may cure it.
     const Status& why = read.entries.status();
     c_.shared.fatal.Raise(IsTransientDiskError(why) ? RestartNeeded(why) : why);
   } else {
@@ -541,6 +560,8 @@ void RaftDriver::HandleOutput(raft::Output output) {
     HandleCommitted(output.committed);
   }
   for (const raft::ReadResult& result : output.reads) {
+    // A failed read has the index 0. Any other index is a commit index of the leader. It shows the
+    // sampler how far this member lags even behind etcd, whose heartbeats have no extension.
     if (result.index != Index(0)) {
       ++progress_.reads_confirmed;
       progress_.leader_commit = std::max(progress_.leader_commit, result.index);
@@ -561,9 +582,10 @@ void RaftDriver::HandleOutput(raft::Output output) {
 }
 
 void RaftDriver::AddExtension(raft::Message& message) {
-  // Heartbeats carry the extension, and so do the first appends of a term. A follower learns of a
-  // new leader from an append, and would forward proposals without stamps until the first
-  // heartbeat. A msgappv2 stream would drop the extension of the later appends.
+  // Heartbeats carry the extension, and so do the first appends of a term, which follow an entry of
+  // an earlier term. A follower learns of a new leader from an append, and would otherwise forward
+  // proposals without stamps until the first heartbeat. Later appends get none, because etcd's
+  // compact stream format for consecutive appends (msgappv2) would drop it.
   const bool opens_term =
       message.type == raft::MessageType::kApp && message.log_term != message.term;
   if (message.type == raft::MessageType::kHeartbeat || opens_term) {
@@ -613,6 +635,8 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   leadership.Set(state.leader, state.term, leads, now);
   metrics_.has_leader.Set(has_leader ? 1 : 0);
   metrics_.is_leader.Set(leads ? 1 : 0);
+  // Work that has waited for a leader continues now, and not at the next tick. That includes the
+  // timer thread's publishing of this member's URLs.
   c_.shared.timer.Wake();
   proposals_.Retry();
   reads_.RequestReadIndexes();
@@ -648,7 +672,8 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     progress_.last = output.entries.empty() ? Index(0) : output.entries.back().index;
   }
   // A leader must not renew a lease whose revocation is in its log but not applied yet. The client
-  // would be promised a TTL for a lease that is about to vanish.
+  // would be promised a TTL for a lease that is about to vanish. Followers need no record, because
+  // they forward renewals to the leader.
   if (c_.core.role() == raft::Role::kLeader) {
     for (const raft::Entry& entry : output.entries) {
       if (const std::optional<LeaseId> lease = PeekRevokedLease(entry.data.view())) {
@@ -670,8 +695,9 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     controller_.sampler().OnWrite(item.seq, item.entries.back().index);
   }
   c_.shared.wal_queue.Push(std::move(item));
-  // Wake the wal thread only if the write needs a sync. Any other write stays in the queue until
-  // the next write that needs a sync, or until the next tick.
+  // Wake the wal thread only if the write needs a sync. Any other write only records a new commit
+  // index, which nothing waits for. It stays in the queue until the next write that needs a sync,
+  // or until the next tick. That saves a wake-up and a system call for each commit.
   wal_is_behind_ = !output.must_sync;
   if (output.must_sync) {
     c_.shared.wal.Wake();

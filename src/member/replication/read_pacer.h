@@ -35,6 +35,7 @@ class ReadPacer {
       slow_ = true;
     }
   }
+  // Notes whether the output has started a ReadIndex round, and when the next one may overlap it.
   void EndRound(MonoTime now) {
     const bool started =
         std::exchange(last_id_, core_.reads().last_id()) != core_.reads().last_id();

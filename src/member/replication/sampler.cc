@@ -32,6 +32,7 @@ const Readings& Sampler::Sample(ReplicationProgress& progress, MonoTime now) {
   r_.leader = c_.core.leader();
   r_.seen_leader = progress.seen_leader;
   r_.transferee = c_.core.transferee();
+  // Such a member cannot serve as the leader, so it must not be chosen for a handover.
   r_.under_repair = !c_.shared.repair.may_lead_and_apply() || c_.core.recovering();
   r_.commit = c_.core.commit_index();
   SampleReplication(progress);
@@ -51,15 +52,23 @@ const Readings& Sampler::Sample(ReplicationProgress& progress, MonoTime now) {
 
 void Sampler::SampleReplication(const ReplicationProgress& progress) {
   const Span tick = r_.heartbeat;
+  // The leader's commit index counts too. A follower that receives no entries has committed its
+  // whole log, and would otherwise look idle.
   const Known known{std::max(progress.last, progress.leader_commit), progress.leader_commit};
+  // A leader hears no leader, which must not count as silence. Silence has no position, hence 0.
   r_.leader_silence = leader_.Observe(tick, !progress.heard_leader && r_.led_for == Span(0), 0);
   r_.commit_still = commit_.Observe(tick, r_.commit < known.last_entry, r_.commit.value());
   r_.proposals_wait =
       proposals_.Observe(tick, progress.proposals_wait, progress.proposals_committed);
   r_.reads_wait = reads_.Observe(tick, progress.reads_wait, progress.reads_confirmed);
   // A commit index that creeps forward has no standstill, however far behind it is. So it is also
-  // compared with what was known at earlier ticks. The window is `lasting_stall` long, which keeps
-  // `commit_age` below that, as JudgeHealth() requires.
+  // compared with what was known at earlier ticks, in two ways:
+  //   - `commit_lag` counts while this member is behind what the leader had committed a whole
+  //     window ago. The window is `lasting_stall` long, so the lag starts at that value. It is this
+  //     member's own problem, and makes it unready so that its clients move to the others.
+  //   - `commit_age` is the age of the oldest uncommitted entry, which overload raises on all
+  //     members at once. At `lasting_stall`, JudgeHealth() would find them all degraded, and a slow
+  //     cluster would have no ready member. The window and the `- 1` keep it below that.
   recent_.push_back(known);
   if (std::ssize(recent_) > r_.lasting_stall / tick) {
     const bool lags = r_.commit < recent_.front().leader_commit;
@@ -75,6 +84,8 @@ void Sampler::SampleReplication(const ReplicationProgress& progress) {
 void Sampler::SampleDisk(const ReplicationProgress& progress, MonoTime now) {
   const Span tick = r_.heartbeat;
   Health& health = c_.shared.health;
+  // A stage is idle only while it has work and uses no processor time, as on a hung disk. Neither
+  // an empty queue nor a long computation may look like a stall.
   r_.wal_idle = health.wal.Sample(c_.shared.wal_queue.size() > 0) * tick;
   r_.applier_idle = health.applier.Sample(c_.shared.apply_queue.size() > 0) * tick;
   r_.watches_idle = health.reads.Sample(health.queued_reads > 0) * tick;
@@ -114,6 +125,7 @@ const Readings& Sampler::Refresh() {
 
 void Sampler::SampleFollowers() {
   const raft::CoreStatus status = c_.core.GetStatus();
+  // Forget the removed members, or their entries would stay for the rest of the term.
   std::erase_if(followers_, [this](const auto& follower) {
     return std::ranges::count(r_.peers, follower.first, &PeerReading::id) == 0;
   });
@@ -122,6 +134,7 @@ void Sampler::SampleFollowers() {
     if (peer == r_.peers.end()) {
       continue;
     }
+    // A new follower's timer starts now, or it would look stuck since this member's startup.
     Follower& follower =
         followers_.try_emplace(peer->id, Follower{.moved_at = r_.time}).first->second;
     // A follower that has the whole log is idle, and not stuck.
@@ -165,6 +178,8 @@ void Sampler::FollowWrite(uint64_t persisted_seq) {
     write.committed = std::min(write.committed, now);
   }
   if (persisted_seq >= write.seq) {
+    // The commit time is capped at the own sync, because only a commit that comes first shows that
+    // the followers' disks are faster.
     const WalWrite took{now - write.started, std::min(write.committed, now) - write.started};
     // A disk counts as slow only if consecutive writes are, so one fast write speaks for the tick.
     if (!fastest_write_ || took.own_sync < fastest_write_->own_sync) {

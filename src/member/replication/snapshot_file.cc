@@ -19,6 +19,8 @@ Status LoadImported(const PrepareParams& params,
                     const snapshot::Imported& imported,
                     std::string_view v2_store,
                     PreparedStore* out) {
+  // The applier continues after the message's index. With data from another index, it would skip
+  // entries or apply them twice.
   if (imported.snapshot_position.index != out->meta.index) {
     return DataLoss("the snapshot data is at index " +
                     std::to_string(imported.snapshot_position.index.value()) +
@@ -26,12 +28,13 @@ Status LoadImported(const PrepareParams& params,
                     std::to_string(out->meta.index.value()));
   }
   // If the snapshot comes from etcd 3.5 (it has no storage version), replace the imported members
-  // with those in the v2 store. In 3.5 only the v2 store is reliable, and the database may list
-  // stale members.
+  // with those in the v2 store. etcd 3.5 reads its membership only from the v2 store, so its
+  // database may list stale members. A message without a v2 store leaves only the database.
   if (imported.storage_version.empty() && !v2_store.empty()) {
     std::set<std::string> v2_keys;
     MS_ASSIGN_OR_RETURN(const membership::View members, DecodeV2Store(v2_store, &v2_keys));
     if (!v2_keys.empty()) {
+      // Mainstay has no v2 API. Refusing the snapshot would keep this member behind forever.
       MS_LOG(kError, "the snapshot contains etcd v2 keys, which Mainstay discards");
     }
     MS_RETURN_IF_ERROR(ReplaceMembers(*out->backend, members));
@@ -40,10 +43,12 @@ Status LoadImported(const PrepareParams& params,
   const mvcc::Store::Options options =
       StoreOptionsOf(params.options, params.files, out->dir + kIndexCheckpointFile);
   MS_ASSIGN_OR_RETURN(out->store, mvcc::Store::Open(*out->backend, options));
+  // A store does not record the cluster ID, so 0 is only a placeholder.
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
   MS_ASSIGN_OR_RETURN(out->lessor, LoadLessor(*out->backend, params.options, params.metrics));
   MS_ASSIGN_OR_RETURN(out->alarm_keys, LoadAlarmKeys(*out->backend));
-  // Make the directory entry of the new store durable.
+  // Make the directory entry of the new store durable. After a power loss, the member could
+  // otherwise name a current store that does not exist.
   return params.files.SyncDir(params.member_dir);
 }
 
@@ -83,6 +88,8 @@ StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
                       LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(),
                                         {state.applied_term, state.applied_index}));
+  // The buckets are in memory now. Holding the backend snapshot for the whole transfer would keep
+  // RocksDB from freeing old data.
   state.backend_snapshot.reset();
   MS_ASSIGN_OR_RETURN(
       snapshot::SnapshotStreams forms,
@@ -97,6 +104,8 @@ StatusOr<Buffer> SnapshotData(const PinnedState& state) {
   // `state.members` would be wrong here, because it may already include later membership changes.
   MS_ASSIGN_OR_RETURN(const auto cluster,
                       LoadCluster(*state.backend, ClusterId(0), {}, state.backend_snapshot.get()));
+  // Up to cluster version 3.6, the receiver may be an etcd that restores its v2 store from this
+  // field, and fails without one. No member of a later cluster reads it.
   if (ParseServerVersion(cluster->view()->cluster_version) > kEtcd36) {
     return Buffer();
   }
@@ -112,6 +121,7 @@ ArrivingStore::~ArrivingStore() {
   if (made_ == nullptr || made_->dir.empty()) {
     return;
   }
+  // Close the import before the backend that it writes to, and both before their files are deleted.
   const std::string dir = made_->dir;
   import_.reset();
   made_.reset();
@@ -130,14 +140,17 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   // Give the new store the term and the configuration from the Raft message that announced the
   // snapshot, and ignore those inside the snapshot data. Raft and the WAL use the message's values,
   // so the store must agree with them. Also, snapshot data from before etcd 3.5 contains no term.
+  // The places are stored too, or a restart would count the votes of directories that have lost
+  // their data.
   options.position = backend::AppliedPosition{made_->meta.index, made_->meta.term};
   options.entries = {{std::string(kMetaBucket), std::string(kConfStateKey),
                       ConfStateToJson(made_->meta.conf_state)},
                      {std::string(kMetaBucket), std::string(kPlacesKey),
                       raft::PlacesToJson(made_->meta.conf_state.places)}};
-  // Raise the size limit for one imported key-value to at least four times --max-request-bytes. The
-  // margin is needed because the key-value may have been written under a higher setting of that
-  // flag.
+  // The import buffers each key-value, and limits its size (32 MiB by default) to bound that
+  // memory. A legitimate key-value above the limit would fail every snapshot, so the limit follows
+  // --max-request-bytes. The factor 4 is a round margin for a key-value that was written under a
+  // higher setting of that flag. The cap keeps the product from overflowing.
   options.entry_bytes_max =
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
@@ -146,6 +159,7 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
                         snapshot::BeginEntryStreamImport(*made_->backend, std::move(options)));
     return absl::OkStatus();
   }
+  // A bbolt file cannot be read front to back, so it is first collected in a temporary file.
   const std::string spool = params_.spool_dir + "/in.snap.db";
   if (params_.files.Exists(spool)) {
     MS_RETURN_IF_ERROR(params_.files.Remove(spool));  // Left over from an earlier snapshot.

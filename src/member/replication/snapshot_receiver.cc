@@ -10,13 +10,16 @@
 namespace mainstay::member {
 namespace {
 
-// The free space is checked after this much data. A check needs system calls, so not every chunk
-// gets one. A longer step would need a larger reserve.
+// The free space is checked after at most this much data. A check needs system calls, so not every
+// chunk gets one. A longer step would need a larger reserve.
 constexpr uint64_t kSpaceCheckBytes = 4 << 20;
-// The space for what the new store has buffered, and for the data up to the next check.
+// The most free space that a snapshot must leave. It covers what the new store has buffered, and
+// the data up to the next check. With less, the snapshot could fill the disk and make a WAL write
+// fail, which is fatal. With more, snapshots that fit would be refused.
 constexpr uint64_t kSnapshotReserveBytesMax = 32 << 20;
 // A damaged or diverged store is kept for analysis, but is truncated to make space for the incoming
-// snapshot. At least this many bytes of it are kept, unless the disk is full.
+// snapshot. At least this many bytes of it are kept, unless the disk is full. A store of a usual
+// size is thus kept whole, and only a large one gives up evidence to save space.
 constexpr uint64_t kFaultyBytesKept = 1 << 30;
 
 Status Superseded() {
@@ -33,6 +36,8 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
     if (current()) {
       to_.arriving_.store(0);
     }
+    // The transfer has broken off, so free the partial store's space. That is disk work, and must
+    // not run on the network thread.
     if (!finished_ && !to_.c_.maintenance_pool.TrySubmit(
                           [&to = to_, number = arrival_->number] { to.Discard(number); })) {
       MS_LOG(kWarn, "the worker pool is full; a partial store is kept until the next snapshot");
@@ -56,6 +61,7 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
     if (!current()) {
       return done(Superseded());
     }
+    // In this order, busy() is never false in between.
     to_.loading_.store(true);
     to_.arriving_.store(0);
     finished_ = Submit(std::move(done), [&to = to_, arrival = arrival_](Done then) {
@@ -87,6 +93,7 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
 
 StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
     raft::Message message, transport::SnapshotFormat form) {
+  // In Raft, the index 0 marks an empty snapshot, which no correct peer sends.
   if (!message.snapshot || message.snapshot->meta.index == Index(0)) {
     return InvalidArgument("the message holds no snapshot");
   }
@@ -105,7 +112,9 @@ StatusOr<std::unique_ptr<transport::SnapshotSink>> SnapshotReceiver::Begin(
 // Returns true if this member needs the snapshot's data. There are two such cases:
 //   - The snapshot is ahead of this member's commit index.
 //   - This member's store is damaged or diverged, and the snapshot is not behind the applied index.
-// In any other case the data is discarded, and only the Raft message is processed.
+// The applied index never decreases, so an older snapshot cannot replace even a faulty store. In
+// any other case the Raft core would ignore the data, and building a store would only waste disk
+// space. The Raft message is still processed, because its response lets the leader resume appends.
 bool SnapshotReceiver::Wanted(const Arrival& arrival) const {
   const uint64_t index = arrival.message.snapshot->meta.index.value();
   const bool replaces_faulty_store =
@@ -137,7 +146,8 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
   }
   for (size_t i = 0; store_ && i < chunks.size(); ++i) {
     const uint64_t before = std::exchange(received_bytes_, received_bytes_ + chunks[i].size());
-    // On a small disk, the unit and the reserve are smaller, so the checks must be more frequent.
+    // The reserve begins at four disk units (see EnsureFreeSpace()), so a step must not exceed one
+    // unit, or the data between two checks could use it up.
     const uint64_t step = std::min(kSpaceCheckBytes, static_cast<uint64_t>(c_.options.disk_unit()));
     if (before / step != received_bytes_ / step) {
       MS_RETURN_IF_ERROR(EnsureFreeSpace(arrival, chunks[i].size()));
@@ -158,7 +168,9 @@ Status SnapshotReceiver::Write(const Arrival& arrival, const std::vector<Buffer>
 //   - The free space is at least `bytes` plus a quarter of the new store's size, to allow growth.
 //   - Both stores together take at most 1.5 times the old store's original size. However, the old
 //     store is not cut below kFaultyBytesKept just to meet this second condition.
-// All of these sizes are sizes on disk, after compression.
+// The quarter frees space ahead of the new store's growth, in proportion to its size. The factor
+// 1.5 keeps a repair from doubling the disk usage, and leaves about half of the old store for
+// analysis. Both are round choices. All of these sizes are sizes on disk, after compression.
 Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes) {
   const std::string& member_dir = prepare_.member_dir;
   // The current store is protected from truncation, unless it is itself the faulty one.
@@ -173,9 +185,13 @@ Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes)
   if (!kept.ok()) {
     MS_LOG(kWarn, "failed to delete files of the faulty store").Error(Message(kept.status()));
   }
+  // Keep the size from the first call. A limit that followed the shrinking store would keep
+  // falling.
   faulty_bytes_ = std::max(faulty_bytes_, kept.value_or(0));
   // The reserve starts small, because replacing a large store with a small one may be the only way
-  // to recover from a full disk.
+  // to recover from a full disk. It grows with the received data, because the new store cannot have
+  // buffered more than that. The four units are a margin for the data up to the next check and for
+  // the WAL.
   const uint64_t reserve =
       std::min(received_bytes_ + 4 * static_cast<uint64_t>(c_.options.disk_unit()),
                kSnapshotReserveBytesMax);
@@ -220,6 +236,8 @@ void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
     loading_.store(false);
     return done(prepared.status());
   }
+  // The host refuses a snapshot that would take this member back to older data, as from a cluster
+  // that existed before a restore. Without a new store, nothing is replaced.
   const Status admitted = *prepared == nullptr
                               ? absl::OkStatus()
                               : host_.AdmitSnapshot(arrival.message.from, (*prepared)->meta.index,
@@ -241,6 +259,7 @@ void SnapshotReceiver::Install(const Arrival& arrival, Done done) {
 
 void SnapshotReceiver::Discard(uint64_t number) {
   MutexLock lock(mu_);
+  // A newer snapshot may have begun meanwhile, and its store must stay.
   if (begun_ == number) {
     store_.reset();
   }

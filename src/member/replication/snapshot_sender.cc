@@ -11,12 +11,14 @@
 namespace mainstay::member {
 namespace {
 
-// A follower that is being sent a snapshot will next need the WAL entries after that snapshot,
-// so the leader keeps them. They may be deleted if the transfer makes no progress for this
-// long.
+// A follower that is being sent a snapshot will next need the WAL entries after that snapshot, so
+// the leader keeps them. They may be deleted if the transfer makes no progress for this long. The
+// time is generous, because the scan for a large snapshot's size shows no progress, and the limits
+// on bytes below already protect the disk.
 constexpr std::chrono::nanoseconds kTransferStallMax = std::chrono::hours(1);
-// After a follower has received its snapshot, old WAL entries are kept until it has caught up.
-// They are released if the follower makes no progress for this long.
+// After a follower has received its snapshot, old WAL entries are kept until it has caught up. They
+// are released if the follower makes no progress for this long. That is as long as etcd keeps its
+// log after a snapshot. A follower that is down must not hold the WAL forever.
 constexpr std::chrono::nanoseconds kCatchUpStallMax = std::chrono::seconds(30);
 // Limits on the disk space of the WAL entries that are kept for a follower that catches up from
 // a snapshot. The entries may be deleted once the WAL has grown by this many bytes since the
@@ -24,11 +26,13 @@ constexpr std::chrono::nanoseconds kCatchUpStallMax = std::chrono::seconds(30);
 //   min(kHeldLogBytesMin + 4 * snapshot size, max(kHeldLogBytesMax, snapshot size))
 // Without a limit, one slow follower could fill the leader's disk. With too low a limit, the
 // follower would need another snapshot as soon as it has installed one. A larger snapshot takes
-// longer, so the limit grows with its size.
+// longer, so the limit grows with its size. The numbers are round choices between the two risks.
+// Beyond 4 GiB, the WAL is kept only while it is smaller than a new snapshot would be.
 constexpr uint64_t kHeldLogBytesMin = 256 << 20;
 constexpr uint64_t kHeldLogBytesMax = uint64_t{4} << 30;
 // Each attempt scans the whole store. A follower that keeps failing, for example because its disk
-// is full, must not keep the leader busy with that.
+// is full, must not keep the leader busy with that. The first retry is quick, for a passing error.
+// The maximum bounds how long a follower waits once its problem is fixed.
 constexpr std::chrono::nanoseconds kSnapshotRetryMin = std::chrono::seconds(1);
 constexpr std::chrono::nanoseconds kSnapshotRetryMax = std::chrono::minutes(1);
 
@@ -41,7 +45,8 @@ void SnapshotSender::Enqueue(SnapshotJob order) {
       return hold.peer == order.peer && hold.need->in_flight.load();
     });
     // A peer with a faulty store keeps asking while its snapshot is on the way, and must not get a
-    // second one.
+    // second one. The Raft core asks again only after it has given up the previous transfer, so its
+    // request must be served (I2).
     if (std::ranges::count(orders_, order) > 0 || (order.store_only && in_flight)) {
       return;
     }
@@ -57,7 +62,8 @@ void SnapshotSender::Enqueue(SnapshotJob order) {
   Refuse(order);
 }
 
-// Reports the snapshot as failed, so that the Raft core requests it again later.
+// Reports the snapshot as failed, so that the Raft core requests it again later. The core knows
+// nothing of a `store_only` snapshot, and would apply the report to a transfer of its own.
 void SnapshotSender::Refuse(SnapshotJob order) {
   if (!order.store_only) {
     driver_.Notify({PeerEvent::Kind::kSnapshotFailed, order.peer});
@@ -102,6 +108,8 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
                        .store_only = order.store_only,
                        .need = std::make_shared<FollowerProgress>()};
   // As in etcd, a follower ignores a snapshot whose configuration does not include that follower.
+  // The whole transfer would be wasted. A `store_only` snapshot does not go through that rule of
+  // Raft.
   if (!order.store_only && !raft::IsMember(out.meta.conf_state, order.peer)) {
     return FailedPrecondition("the applied configuration does not include the follower yet");
   }
@@ -113,6 +121,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
         need->progress_at.store(clock.Now());
         need->in_flight.store(false);
       });
+  // Hold the WAL before the long scan below, during which it could otherwise be released.
   {
     MutexLock lock(mu_);
     DropOldHolds();
@@ -122,7 +131,8 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
   const auto on_read = [in_flight, &clock = c_.clock, cancellations = cancellations_,
                         cancellations_before] {
     in_flight->progress_at.store(clock.Now());
-    // A snapshot normally gives way to requests. It must stop doing so if the writes outrun it.
+    // A snapshot normally pauses to leave the processor to requests. It must stop doing so if the
+    // writes outrun it, or the WAL would exceed its limit and the follower would need another one.
     NoteBacklog(in_flight->wal_bytes.load(), in_flight->snapshot_bytes.load());
     return cancellations->load() == cancellations_before
                ? absl::OkStatus()

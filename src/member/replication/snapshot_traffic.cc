@@ -62,11 +62,13 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   const raft::PeerStatus* const at = FindFollower(status, peer);
   if (at == nullptr || sources_.contains(peer)) {
     // Drop the snapshot if `peer` is no longer a follower of this member. Also drop it if another
-    // snapshot for `peer` is already waiting in `sources_` to be sent.
+    // snapshot for `peer` is waiting in `sources_`. Replacing that data would send it with the
+    // other snapshot's Raft message.
     return;
   }
-  // A match index of 0 says nothing about the follower's log. If the WAL could not be read, the log
-  // only seems to suffice, and replication would fail at the same entry again and again.
+  // A match index of 0 says nothing about the follower's log, because every new leader starts with
+  // it. If the WAL could not be read, the log only seems to suffice, and replication would fail at
+  // the same entry again and again.
   const bool log_suffices = at->match > Index(0) && at->match >= status.compacted.index;
   if (log_suffices && !unreadable_for_.erase(peer)) {
     // The snapshot is no longer needed, because the Raft log holds all entries that the follower
@@ -75,6 +77,8 @@ void SnapshotTraffic::Offer(OutgoingSnapshot snapshot) {
   }
   sources_[peer] = std::move(snapshot.source);
   catching_up_[peer] = std::move(snapshot.need);
+  // Tick() does not update this while no follower catches up. With an old value, the follower could
+  // count as caught up at once.
   commit_at_last_tick_ = status.commit;
   c_.core.SendSnapshot(peer, {snapshot.meta, snapshot.data});
 }
@@ -87,6 +91,7 @@ void SnapshotTraffic::Tick(MonoTime now) {
   std::erase_if(catching_up_, [&](const auto& follower) {
     const raft::PeerStatus* const at = FindFollower(status, follower.first);
     FollowerProgress& need = *follower.second;
+    // Progress lets SnapshotSender release the WAL up to there, and keep the rest for longer.
     if (at != nullptr && at->match.value() > need.log_from.load()) {
       need.log_from.store(at->match.value());
       need.progress_at.store(now);
@@ -127,7 +132,8 @@ void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
   // Loading a received snapshot takes time, and the leader may have changed meanwhile. In that
   // case, rewrite the snapshot's message as if the new leader had sent it. The Raft core would
   // otherwise ignore the message because of its old term. The rewrite is safe, because a snapshot
-  // holds only committed state.
+  // holds only committed state. It needs a known leader other than this member, because the core
+  // would take the sender for the leader, and drops messages from itself.
   if (message.term < c_.core.term() && c_.core.leader() != raft::kNoMember &&
       c_.core.leader() != c_.self) {
     message.term = c_.core.term();
@@ -135,11 +141,15 @@ void SnapshotTraffic::Step(IncomingSnapshot& incoming) {
   }
   // A snapshot without a term replaces a faulty store (SendOutsideRaft()). SwitchStore() accepts it
   // only if its last entry is known to be committed, and there may be no leader to say so. The
-  // sender has applied that entry, which proves it just as well.
+  // sender has applied that entry, which proves it just as well. The core needs the sender's term
+  // for that, because the leader of an earlier term may lack the entry. Only a member that waits
+  // for a store takes this shortcut, since any other can wait for a leader.
   if (const Term sender_term(ExtensionOf(message).sender_term());
       message.term == Term(0) && sender_term != Term(0) && c_.shared.repair.apply_stopped()) {
     c_.core.ReportApplied(message.snapshot->meta.id(), sender_term);
   }
+  // If the core accepts the snapshot, its output calls OnAccepted(), which takes `offered_`. A
+  // store that is still there afterward replaces a faulty one, or is returned for deletion.
   offered_ = std::move(incoming.prepared);
   c_.core.Step(std::move(message));
   handle_output_();
@@ -169,9 +179,12 @@ void SnapshotTraffic::OnPersisted(uint64_t seq) {
 // Starts replacing this member's damaged or diverged store with the store built from the snapshot
 // `incoming`. The Raft core has ignored that snapshot, because this member's Raft log is not
 // behind. Returns true if the replacement has started. Returns false in these cases:
-//   - The applier is not waiting for a new store.
-//   - Another snapshot is being installed.
-//   - The snapshot does not match the Raft log (see raft::Core::FitsStore()).
+//   - The applier has not stopped to wait for a new store (kParked). It could otherwise move past
+//     the snapshot's index.
+//   - Another snapshot is being installed. That one replaces the faulty store too, and this one
+//     could then replace it with older data.
+//   - The snapshot's last entry is not a committed entry of the Raft log, or is older than the
+//     applied index (see raft::Core::FitsStore()). The log could not continue from that store.
 bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
   const bool another_comes =
       !installing_.empty() || c_.shared.installs.load(std::memory_order_acquire) != installs_sent_;
@@ -181,6 +194,8 @@ bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
     return false;
   }
   WalItem item;
+  // The `true` is `keeps_log`. The log may hold acknowledged entries beyond the snapshot, and
+  // discarding them could lose committed writes.
   item.install = WalItem::Install{incoming.prepared->meta, incoming.prepared->dir, true};
   c_.shared.repair.Advance(RepairEvent::kStoreLoaded);
   switching_ = std::move(incoming);
@@ -190,6 +205,8 @@ bool SnapshotTraffic::SwitchStore(IncomingSnapshot& incoming) {
 }
 
 bool SnapshotTraffic::FinishSwitch() {
+  // Wait for the wal thread (I2 in snapshot_traffic.h). Otherwise a restart would return to the
+  // faulty store after the member has served from the new one.
   if (!switching_ || c_.shared.repair.store() != StorePhase::kSwitched) {
     return false;
   }

@@ -10,6 +10,8 @@
 namespace mainstay::member {
 
 Status WalTask::Write(const WalItem& item) {
+  // In a shortage, the WAL writes short segments without preallocation, so it can free space
+  // sooner.
   MS_RETURN_IF_ERROR(log_.SaveSpace(c_.shared.disk.short_of_space()));
   if (item.install) {
     // The old store is deleted after the installation, so the new store must not be behind it.
@@ -44,7 +46,8 @@ Status WalTask::Write(const WalItem& item) {
 
 // Installs a snapshot in two steps. First the snapshot's store becomes the current store, and then
 // the WAL's old entries are discarded. If the process crashes between the steps, the next startup
-// performs the second step (see FinishInstall() in member/datadir/boot.cc).
+// performs the second step (see FinishInstall() in member/datadir/boot.cc). In the other order, a
+// crash would leave the old store without the entries that follow it.
 Status WalTask::Install(const WalItem::Install& install, const raft::HardState& state) {
   MS_FAILPOINT(raftBeforeSaveSnap);
   MS_RETURN_IF_ERROR(
@@ -60,6 +63,7 @@ bool WalTask::RunOnce() {
     return false;
   }
   const Activity::Scope working(c_.shared.health.wal);
+  // Clients wait for this write, so background jobs such as snapshots should yield the processor.
   NoteUrgentWork();
   MS_FAILPOINT(raftBeforeSave);
   uint64_t seq = 0;
@@ -81,7 +85,8 @@ bool WalTask::RunOnce() {
   }
   if (status.ok()) {
     // Even if no sync is needed, write the data to the file, so that the latest commit index
-    // survives a process crash.
+    // survives a process crash. A restarted member can then apply those entries without waiting for
+    // a leader.
     status = must_sync ? log_.Sync() : log_.Write();
   }
   popped_.clear();
@@ -93,13 +98,15 @@ bool WalTask::RunOnce() {
   c_.shared.wal_bytes.fetch_add(bytes, std::memory_order_relaxed);
   c_.shared.wal_last_index.store(last.value(), std::memory_order_release);
   // Let the timer thread free disk space now. Its regular run once a second is not enough, because
-  // large requests write hundreds of megabytes in that time.
+  // large requests write hundreds of megabytes in that time. Space is freed in whole segments, so a
+  // few wake-ups for each segment are enough.
   if (unreported_bytes_ += bytes; unreported_bytes_ >= c_.options.wal_segment_bytes / 4) {
     unreported_bytes_ = 0;
     c_.shared.wal_grew.store(true);
     c_.shared.timer.Wake();
   }
   // Items that do not come from the Raft core, such as a release of old segments, have no number.
+  // Storing their 0 would move the persisted position backward.
   if (seq != 0) {
     c_.shared.persisted_seq.store(seq, std::memory_order_release);
     c_.shared.raft.Wake();

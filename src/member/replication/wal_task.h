@@ -28,6 +28,7 @@ class WalTask : public Task {
   WalTask(const Context& context, DurableLog& log, const StoreRegistry& stores)
       : c_(context), log_(log), stores_(stores) {}
   bool RunOnce() override;
+  // RunOnce() empties the queue, and whoever adds to it wakes the thread.
   bool HasMore() const override { return false; }
 
  private:

@@ -39,6 +39,8 @@ bool Alarms::Set(AlarmMember alarm, bool active) {
       return false;
     }
   }
+  // Every write asks no_space() and corrupt(), so these counts spare it the lock. They are no
+  // flags, because several members can have the same alarm. Other types forbid nothing.
   const int by = active ? 1 : -1;
   if (alarm.type == AlarmType::kNoSpace) {
     no_space_.fetch_add(by);
@@ -75,6 +77,7 @@ Status Alarms::Load(std::string_view key) {
 }
 
 bool Alarms::Activate(AlarmMember alarm, backend::WriteBatch& batch) {
+  // kNone is no alarm, but the wildcard of Get(). etcd's applier ignores its activation too.
   if (alarm.type == AlarmType::kNone || !Set(alarm, /*active=*/true)) {
     return false;
   }

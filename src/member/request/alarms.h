@@ -42,18 +42,20 @@ class Alarms {
   bool Activate(AlarmMember alarm, backend::WriteBatch& batch);
   // Clears the alarm and deletes it in `batch`. Returns false if the alarm was not active.
   bool Deactivate(AlarmMember alarm, backend::WriteBatch& batch);
-  // Clears all alarms of a member that was removed from the cluster.
+  // Clears all alarms of a member that was removed from the cluster. They would otherwise keep
+  // blocking writes for a member that no longer exists.
   void DropMember(MemberId member, backend::WriteBatch& batch);
 
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
   // type.
   std::vector<AlarmMember> Get(AlarmType type) const;
-  // Sets the metric of `alarm`. A full store is shown in this way although no alarm is stored.
+  // Sets the metric of `alarm`. It is public because a full store normally raises no stored alarm,
+  // but must still trigger the alerts that were written for etcd's metric.
   void Export(AlarmMember alarm, bool active) const;
   // Returns true if `alarm` is active.
   bool Has(AlarmMember alarm) const;
-  // Returns true if any member has a kNoSpace alarm. The cluster then rejects every put, every lease
-  // grant, and every transaction that contains a put. Takes no lock.
+  // Returns true if any member has a kNoSpace alarm. The cluster then rejects every put, every
+  // lease grant, and every transaction that contains a put. Takes no lock.
   bool no_space() const { return no_space_.load(std::memory_order_acquire) > 0; }
   // Returns true if any member has a CORRUPT alarm. All writes to keys and leases are then
   // rejected. Takes no lock.

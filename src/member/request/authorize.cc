@@ -1,4 +1,6 @@
-// The rules are etcd's. The applier uses them too, so a difference would make members diverge.
+// The rules are those of etcd 3.7. The applier uses them too, so a member with other rules would
+// diverge on a request that only one of them allows. etcd 3.5.21 is more lenient within a
+// transaction: it checks neither nested transactions nor the lease and `prev_kv` of a put.
 #include "member/request/authorize.h"
 
 #include <memory>
@@ -34,6 +36,8 @@ Error Authorizer::CheckLease(const auth::View& view,
       return error;
     }
     const auth::Account& account = *view.Find(who.username);
+    // The rest of this permitted range needs no check. An empty end means that it has no upper
+    // bound.
     from = (use == auth::Use::kRead ? account.read : account.write).EndOfRangeAround(keys[0]);
   } while (!from.empty());
   return Error::kOk;
@@ -57,6 +61,7 @@ Error Authorizer::CheckOne(const auth::View& view,
     case Access::kAdmin:
       return view.MayManage(who.username);
     case Access::kAuthenticated:
+      // Only an anonymous client has the revision 0.
       return who.auth_revision == 0 ? Error::kUserEmpty : Error::kOk;
   }
   return Error::kPermissionDenied;
@@ -70,7 +75,8 @@ Error Authorizer::Check(const Identity& who, std::span<const Operation> operatio
   if (!view->enabled) {
     return Error::kOk;  // Another thread has just disabled authentication.
   }
-  // Check each lease once, because a transaction can put thousands of keys with it.
+  // Check each lease once, because a transaction can put thousands of keys with it. Only
+  // kWriteLease comes from puts, so kReadLease does not repeat.
   std::set<LeaseId> leases;
   for (const Operation& operation : operations) {
     if (operation.access == Access::kWriteLease && !leases.insert(operation.lease).second) {
@@ -103,6 +109,7 @@ void Flatten(const mvcc::PutRequest& request, std::vector<Operation>* out) {
 void Flatten(const mvcc::DeleteRangeRequest& request, std::vector<Operation>* out) {
   out->push_back({Access::kWrite, request.key, request.range_end});
   if (request.prev_kv) {
+    // The response reveals the deleted values.
     out->push_back({Access::kRead, request.key, request.range_end});
   }
 }

@@ -1,5 +1,7 @@
 // All members must read the same request from an entry, or they would diverge. So the decoder
-// follows etcd even for entries that no correct member writes (decisions D40 and D41).
+// follows etcd's parser even for entries that no correct member writes (decision D40). An entry
+// that is malformed by those rules is reported as such, and the applier skips it. etcd panics
+// instead, which would stop all members at every restart (decision D41).
 #include "member/request/entry_codec.h"
 
 #include <algorithm>
@@ -15,8 +17,10 @@
 namespace mainstay::member {
 namespace {
 
-// The schema must accept exactly the nesting that the store can decode. base/wire/schema.h explains
-// the terms.
+// The schema must accept exactly the nesting that the store can decode. A deeper request would pass
+// the check and then fail to decode, and a lower limit would refuse valid ones. Each nested
+// transaction adds two messages, a RequestOp and a TxnRequest. base/wire/schema.h explains the
+// other terms.
 static_assert(wire::kDepthMax == 2 + 2 * mvcc::kTxnDepthMax + 2);
 
 size_t HeaderBodySize(const EntryHeader& h) {
@@ -89,9 +93,11 @@ bool ScanEntry(std::string_view data, DecodedEntry* out, size_t* known) {
         out->header.certificate_name = r.bytes();
         break;
       default:
-        // Any message in this range of field numbers is a request, even if its type is unknown. A
-        // newer etcd may have applied it, so it must stop this member and not be skipped. Of
-        // several requests, a known one wins, and among those the first in kRequestKinds.
+        // Any message in this range of field numbers is a request, even if its type is unknown. The
+        // lower numbers are the ID and the v2 request, and the higher ones are Mainstay's
+        // extensions. A newer etcd may have applied an unknown request, so it must stop this member
+        // and not be skipped. Of several requests, a known one wins, and among those the first in
+        // kRequestKinds, because that is the one that etcd applies.
         if (r.type() == WireType::kBytes &&
             r.field() >= static_cast<uint32_t>(RequestKind::kRange) &&
             r.field() < field::log_request::kClientAddress) {
@@ -125,7 +131,9 @@ bool CanonicalizeRequest(DecodedEntry* entry) {
   if (form != wire::Form::kIrregular) {
     return false;
   }
-  // etcd may propose a request that is not in canonical protobuf form, so re-encode it.
+  // etcd may propose a request that is valid but not in canonical protobuf form (kIrregular).
+  // Parsers disagree on some such input, so re-encode it by Go's rules. Otherwise this member could
+  // read another request from it than etcd does.
   entry->rewritten = wire::Canonicalize(schema, entry->request);
   entry->request = entry->rewritten.view();
   return true;
@@ -166,6 +174,8 @@ Buffer EncodeEntry(const EntryHeader& header, uint32_t kind, std::string_view re
 
 Buffer WithWallTime(Buffer data, int64_t wall_time_ns) {
   DecodedEntry entry;
+  // Appending to an empty or malformed entry could change its meaning, and an existing time is the
+  // proposer's, which is more accurate.
   if (!DecodeEntry(data.view(), &entry) || entry.header.wall_time_ns != 0) {
     return data;
   }

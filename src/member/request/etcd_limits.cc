@@ -10,6 +10,7 @@ namespace {
 template <class Request>
 Error CheckNameOf(std::string_view bytes) {
   Request request;
+  // A malformed request stores nothing, so it passes.
   const bool too_long = wire::Parse(bytes, &request) && request.name().size() > kAuthNameBytesMax;
   return too_long ? Error::kNameTooLong : Error::kOk;
 }
@@ -17,7 +18,8 @@ Error CheckNameOf(std::string_view bytes) {
 }  // namespace
 
 Error CheckEtcdLimits(RequestKind kind, std::string_view request) {
-  // Only these two requests store a new name. All others fail for a name that does not exist.
+  // Only these two requests use a new name as a bbolt key. All others can store only under the name
+  // of an existing user or role.
   switch (kind) {
     case RequestKind::kAuthUserAdd:
       return CheckNameOf<etcdserverpb::AuthUserAddRequest>(request);

@@ -17,7 +17,9 @@ uint64_t PutCost(const mvcc::PutRequest& put) {
   return kPutOverhead + put.key.size() + put.value.size();
 }
 
-// Only one branch runs, but it is not known yet which. So the more expensive one counts.
+// Only one branch runs, but it is not known yet which. So the more expensive one counts. Deletes
+// and reads cost nothing, so that a full store can still be emptied. Nested transactions count as
+// in etcd 3.7, or they would bypass the quota. (etcd 3.5.21 ignores them.)
 uint64_t TxnCost(const mvcc::TxnRequest& txn) {
   uint64_t highest = 0;
   for (const std::vector<mvcc::Op>* branch : {&txn.success, &txn.failure}) {

@@ -3,9 +3,10 @@
 //   16 bits  the low bits of the member ID
 //   40 bits  the wall-clock time at startup, in milliseconds
 //    8 bits  a counter, which carries into the time bits when it overflows
-// etcd uses the same layout, so IDs do not collide in a cluster that mixes etcd and Mainstay
-// members. The time keeps a restarted member from reusing the ID of an entry that is still in the
-// log, whose result would then go to the wrong request.
+// A member matches committed entries to its waiting requests by ID, so a collision would give a
+// request the result of another one. The first part separates the members, and etcd uses the same
+// layout, so that also works in a mixed cluster. The time keeps a restarted member from reusing the
+// ID of an entry that is still in the log, unless it has averaged over 256 IDs per millisecond.
 //
 // Threads     All methods are thread-safe.
 #pragma once

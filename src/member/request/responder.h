@@ -51,6 +51,7 @@ class Responder {
       : sink_(std::exchange(other.sink_, nullptr)),
         slot_(other.slot_),
         abandoned_(other.abandoned_) {}
+  // The swap moves an unanswered request into `other`, whose destructor then fails the check (I1).
   Responder& operator=(Responder other) noexcept {
     std::swap(sink_, other.sink_);
     slot_ = other.slot_;

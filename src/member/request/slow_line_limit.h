@@ -5,7 +5,9 @@
 // Threads     Admit() is thread-safe. It takes a lock, so call it only for slow requests.
 // Limits      50 warnings are allowed in 10 seconds. Beyond that, a request is logged only if it
 //             took more than twice as long as every request logged in that window. This keeps one
-//             very slow request from being hidden by the many requests that it delayed.
+//             very slow request from being hidden by the many requests that it delayed. Each such
+//             line doubles the threshold, so there are only a few. The rate is a round choice
+//             between enough samples to diagnose a stall and the size of the log.
 #pragma once
 
 #include <algorithm>

@@ -12,7 +12,9 @@ namespace mainstay::member {
 // The kinds of writes that keep working in a full store. Kubernetes needs them to keep its leaders
 // and its nodes, and to delete objects. Each kind has its own part of the reserve, so that a flood
 // of one kind cannot lock out another. A write with several kinds of puts counts as the last of
-// them.
+// them. The order is by importance, so a transaction cannot get a better reserve by adding one
+// critical put. A "renewal" is a put that rewrites a key, as for a Kubernetes Lease object. It is
+// not a LeaseKeepAlive.
 enum class VitalKind : uint8_t {
   kCriticalRenewal,   // A small update of a key with Protection::kCritical.
   kCriticalCreation,  // The creation of such a key with a small value.

@@ -8,7 +8,8 @@ namespace {
 using std::chrono::nanoseconds;
 // The three values are etcd's, so that the same flags keep the same history. With a long retention,
 // compacting every hour keeps the store from holding two retention periods. Ten samples per
-// interval keep the target revision close to the retention.
+// interval keep the target revision close to the retention. In revision mode, the five minutes
+// trade the surplus history against the number of compactions.
 constexpr nanoseconds kIntervalMax = std::chrono::hours(1);
 constexpr nanoseconds kRevisionTick = std::chrono::minutes(5);
 constexpr int64_t kTicksPerInterval = 10;
@@ -41,11 +42,14 @@ std::optional<int64_t> AutoCompactor::Tick(MonoTime now, int64_t current_revisio
   next_tick_ = now + tick_;
   const std::optional<int64_t> target = NextTarget(now, current_revision);
   // Only the leader compacts, so that each compaction is proposed once. An idle store yields the
-  // same target again, which would only fail as already compacted.
+  // same target again, which would only fail as already compacted. A second proposal while one is
+  // outstanding would only add load to a cluster that is already slow.
   const bool has_new_target = target && target != last_revision_;
   if (!has_new_target || !leader || outstanding_) {
     return std::nullopt;
   }
+  // Only the first compaction waits for a whole retention period, because no sample is old enough
+  // before that.
   wait_ = interval_;
   outstanding_ = true;
   return target;
@@ -54,6 +58,7 @@ std::optional<int64_t> AutoCompactor::Tick(MonoTime now, int64_t current_revisio
 std::optional<int64_t> AutoCompactor::NextTarget(MonoTime now, int64_t current_revision) {
   if (mode_ == AutoCompactionMode::kRevision) {
     const int64_t target = current_revision - revisions_;
+    // A store with fewer revisions than the retention has nothing to compact.
     return target > 0 ? std::optional(target) : std::nullopt;
   }
   std::optional<int64_t> due;

@@ -43,6 +43,7 @@ class AutoCompactor {
   const std::chrono::nanoseconds tick_;
   const int64_t revisions_;  // Revision mode: the number of revisions to retain.
   // Periodic mode: the maximum length of `samples_`, chosen so that it spans one retention period.
+  // That takes one sample more than there are ticks in the period.
   const size_t samples_max_;
   MonoTime next_tick_ = kNever;
   std::chrono::nanoseconds wait_;  // Time from the last successful compaction to the next one.

@@ -25,11 +25,15 @@ watch::HubOptions HubOptionsOf(const Options& options) {
   out.log_bytes_max = options.budgets.watch_log_bytes;
   out.all_streams_bytes_max = options.budgets.watch_output_bytes;
   out.watcher_bytes_max = options.budgets.watcher_bytes;
-  // The inbox keeps two buffers of about 200 bytes for each request, so this limit keeps it below
-  // half of the watchers' budget.
+  // The hub's inbox holds the watch requests that wait for its thread. It keeps two buffers of
+  // about 200 bytes for each request, so this limit keeps it below half of the watchers' budget. A
+  // flood of requests could otherwise exhaust a small member's memory.
   out.inbox_max = std::min(out.inbox_max, options.budgets.watcher_bytes / 1024);
-  // A match takes up to 32 bytes, and the matches may use a quarter of the budget for output.
+  // A match pairs an event with a watcher that will get it, and takes up to 32 bytes. The matches
+  // may use a quarter of the budget for output, a round share that leaves most of it to the
+  // responses.
   out.matches_max = std::min(out.matches_max, options.budgets.watch_output_bytes / 4 / 32);
+  // The budgets are estimates, so the hub also watches the process's real memory. 0 means no limit.
   if (const size_t shortage = options.budgets.shortage_bytes; shortage > 0) {
     out.memory_is_short = [shortage] { return AnonymousMemoryBytes() > shortage; };
   }
@@ -49,6 +53,9 @@ raft::CoreOptions CoreOptionsOf(const Context& context, const BootResult& boot) 
   raft::CoreOptions core;
   core.id = context.self;
   core.directory = boot.directory;
+  // A member publishes its client URLs when it first serves. In a cluster of two, the leader waits
+  // for that before it records the other's place. If that directory were lost before it has served,
+  // no quorum would be left to move the place (see raft/places.cc).
   core.has_served = [&cluster = context.cluster](MemberId id) {
     const std::shared_ptr<const membership::View> view = cluster.view();
     const membership::Member* const member = view->Find(id);
@@ -56,16 +63,21 @@ raft::CoreOptions CoreOptionsOf(const Context& context, const BootResult& boot) 
   };
   core.election_ticks = ElectionTicksOf(options);
   core.heartbeat_ticks = 1;
+  // Members with the same seed would draw the same election timeouts. The seed is also the session
+  // of this process's stamps, which must differ at each startup.
   core.seed = context.random.Next64();
   core.pre_vote = options.pre_vote;
   core.message_bytes_max = options.append_bytes_max;
   core.inflight_bytes_max = core.apply_bytes_max = options.budgets.entry_queue_bytes;
   core.uncommitted_bytes_max = options.budgets.uncommitted_bytes;
-  // A disk counts as stalled after the same time as a silent leader counts as dead.
+  // A member with a stalled disk does not campaign, because it could not persist its vote or its
+  // entries. A disk counts as stalled after the same time as a silent leader counts as dead.
   core.disk_stall_ticks = core.election_ticks;
   return core;
 }
 
+// The step is far more than a guessed secret saves in compression, and still fine enough for
+// monitoring.
 constexpr uint64_t kFilesBytesStep = 1 << 20;
 
 // Returns the store's disk space, rounded down to a multiple of kFilesBytesStep. Clients must not
@@ -146,6 +158,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
           {options, env.files, env.metrics, env.open_backend, boot.dir.member, boot.dir.spool}),
       disk_monitor(context, boot.dir.wal, stores, *boot.store, space, snapshot_receiver),
       log_repair(context, boot.log_fault, boot.initial),
+      // A new member has no data to compare, so it skips the initial corruption check.
       corruption(context, *this, /*was_initialized=*/!boot.dir.is_new),
       store_repair(context, *this, stores, boot),
       split_guard(context, *this, lineage_guard, log_repair, env.get_from_peer),
@@ -194,7 +207,9 @@ transport::Members Components::PeerMembers() const {
 }
 
 void Components::OnSnapshotNeeded(MemberId peer) {
-  // A shadow that leads is about to resign, and its successor sends the snapshot.
+  // A shadow is a learner, but an operator can promote it by mistake, and it can then win an
+  // election. Its store must never replace that of an etcd member, because it is only on trial. It
+  // hands the leadership away at once, and its successor sends the snapshot.
   if (!options.shadow) {
     snapshot_sender.Request(peer);
   }
@@ -229,12 +244,15 @@ void Components::Maintain() {
   FreeSpace();
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
-  // A shadow proposes nothing but its own name and URLs.
+  // A member that is not ready may still be catching up, so its table of quotas may be outdated. A
+  // shadow proposes nothing but its own name and URLs.
   if (IsReady() && !options.shadow) {
     quota_repeater.Tick();
   }
   metrics_.UpdateFailureTolerance(context);
   ReportSuppressedLogLines();
+  // The corruption checks can raise an alarm, which a shadow must not do to the cluster that it
+  // observes. A faulty store's hashes could blame healthy members.
   if (options.shadow) {
     shadow_monitor.Tick(now);
   } else if (shared.repair.store_ok()) {
@@ -247,8 +265,10 @@ void Components::FreeSpace() {
   jobs.Tick(now);
   if (const bool is_short = shared.disk.short_of_space();
       !std::exchange(was_short_of_space_, is_short) && is_short && IsReady()) {
-    // The WAL can delete its current segment only after one more entry. Listing the alarms adds an
-    // entry without an effect. If the proposal is lost, any later entry serves as well.
+    // A shortage has just begun. The WAL can delete its current segment only after one more entry,
+    // which an idle cluster would never write. An empty AlarmRequest lists the alarms, so it adds
+    // an entry without an effect. One is enough, and if it is lost, any later entry serves as well.
+    // A member that is not ready may not be able to propose yet.
     proposer.ProposeOwn(RequestKind::kAlarm, Buffer(), Term(0), {});
   }
   // Skip the flush scheduler while the store is faulty, because the scheduler deletes old WAL
@@ -293,7 +313,10 @@ void Components::RaiseCorruptAlarm(MemberId member) {
 //   - The initial corruption check has passed, or clients could read a diverged store.
 //   - The Raft log has an entry of an elected leader. Published URLs count as proof that a member
 //     has run before, so a new member would otherwise be mistaken for an emptied one.
-//   - The member has not lost entries, or has caught up and holds its place again.
+//   - The member has not lost entries, or has caught up and holds its place again. Until then, its
+//     serializable reads could return older data than it has served before. Only a current member
+//     list also shows whether the member has moved to another host. The old host would otherwise
+//     serve beside the new one, and overwrite its client URLs.
 //   - A founder or a restored member has waited for its former peers, or it could serve as a second
 //     cluster beside them.
 bool Components::MayPublish() const {
@@ -301,8 +324,9 @@ bool Components::MayPublish() const {
          shared.repair.log() == LogPhase::kComplete && split_guard.MayPublish();
 }
 
-// Only a member without data may discard its files and rejoin another cluster by itself. Leases,
-// users and roles do not raise the revision, and a faulty store may hold anything.
+// Only a member without data may discard its files and rejoin another cluster by itself, or
+// acknowledged writes would be lost. An empty store has the revision 1. Leases, users and roles do
+// not raise the revision, and a faulty store may hold anything.
 bool Components::HoldsData() const {
   const std::shared_ptr<const auth::View> auth = boot.users->view();
   return !shared.repair.store_ok() || shared.revision.load() > 1 || boot.lessor->size() > 0 ||
@@ -312,25 +336,32 @@ bool Components::HoldsData() const {
 // ---- Sizes and alarms
 
 uint64_t Components::DiskBytes() const {
+  // Round up, so that monitoring never underestimates the disk usage.
   return CoarseFilesBytes(*stores.backend()) + kFilesBytesStep;
 }
 
 int64_t Components::DbSize() const {
   const auto backend = stores.backend();
+  // The files are compressed, and the size in use is not. By the files alone, the garbage would be
+  // invisible to tools that compare the two sizes to decide on a defragmentation.
   const uint64_t bytes = std::max(CoarseFilesBytes(*backend), backend->ValueLogBytes());
   return std::max(static_cast<int64_t>(bytes), DbSizeInUse());
 }
 
 int64_t Components::DbSizeInUse() const {
-  // The size of an etcd database without keys, leases, users or roles.
+  // An etcd database without keys, leases, users or roles has four bbolt pages. Adding them only
+  // makes an empty store report the same size as in etcd.
   constexpr int64_t kEmptyFileBytes = 4 * int64_t{4096};
+  // Clients compare this size with the quota, so it is counted as the quota counts it, even while
+  // the quota is enforced by etcd's alarm and fill() ignores it.
   return space.fill_within_quota().bytes + kEmptyFileBytes;
 }
 
 std::vector<AlarmMember> Components::ActiveAlarms() const {
   std::vector<AlarmMember> alarms = boot.alarms->Get(AlarmType::kNone);
   // A full store is a measurement and no stored alarm (decision D147), but tools for etcd look for
-  // the alarm.
+  // the alarm. While the quota does raise a stored alarm, as in a mixed cluster, fill() ignores the
+  // quota, so that no alarm shows that was never raised.
   const AlarmMember own{boot.self, AlarmType::kNoSpace};
   if (space.fill().full() && !std::ranges::binary_search(alarms, own)) {
     alarms.insert(std::ranges::upper_bound(alarms, own), own);

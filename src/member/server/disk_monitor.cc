@@ -16,7 +16,9 @@ namespace mainstay::member {
 namespace {
 
 // A measurement lists all files, which costs processor time. In a shortage, it is frequent anyway,
-// because waiting writes can use freed space only after the next measurement.
+// because waiting writes can use freed space only after the next measurement. The intervals are
+// round choices between the two costs. Heavy writing triggers earlier measurements through
+// `measure_at`.
 constexpr std::chrono::milliseconds kMeasureInterval{1000}, kMeasureIntervalInShortage{50};
 // Even an idle member lists its files this often, in case MayKeepReadings() has missed a change.
 constexpr std::chrono::seconds kIdleReadingAgeMax{10};
@@ -45,6 +47,7 @@ DiskMonitor::DiskMonitor(const Context& context,
 
 bool DiskMonitor::RunOnce() {
   if (c_.shared.fatal.raised()) {
+    // A due timer would otherwise run this task again and again until the process exits.
     next_ = kNever;
     return false;
   }
@@ -54,7 +57,9 @@ bool DiskMonitor::RunOnce() {
   }
   // The ballast comes first. A write that waits for space may hold a lock of the store, for which
   // the measurement would wait too. On request, the ballast makes room for the waiting write and
-  // for a small garbage collection. Otherwise it shrinks only if the disk has next to no space.
+  // for a small garbage collection. Otherwise it shrinks only below half a unit. The budgets leave
+  // one unit free, so this member's own entries do not get there and use up the ballast. Another
+  // program that fills the disk does, and the next WAL write could then fail.
   const int64_t needed = disk_.needs_ballast.exchange(false)
                              ? kGarbageUnitsMin * readings_.unit + disk_.wanted.load()
                              : readings_.unit / 2;
@@ -65,8 +70,8 @@ bool DiskMonitor::RunOnce() {
   }
   WarnIfFailed(Measure(c_.clock.Now()));
   if (disk_.short_of_space() || disk_.collecting.load()) {
-    // The timer thread releases the WAL and starts collections. It must not wait for its next
-    // round.
+    // The timer thread releases the WAL and starts collections, and `wal_grew` makes it do so at
+    // once. Writes may be waiting for that space, so its next regular round is too late.
     c_.shared.wal_grew.store(true);
     c_.shared.timer.Wake();
   }
@@ -107,6 +112,8 @@ Status DiskMonitor::ReadDisks() {
   DiskReadings& r = readings_;
   r.collecting = disk_.collecting.load();
   r.apply_wanted = disk_.apply_wanted.load();
+  // Reset the demand, or one large write would keep the member freeing space forever. A write that
+  // still waits asks again.
   r.wanted = disk_.wanted.exchange(0);
   // Read these before the free space. A write in between then counts twice, which is safe. In the
   // other order, it would be missing from both, and the budgets would be too high.
@@ -123,6 +130,8 @@ Status DiskMonitor::ReadDisks() {
   r.files = r.listed ? *after : DiskFiles();
   if (r.listed) {
     const int64_t wal = std::min(before->wal, after->wal);
+    // The capacity is the space that the member could use: what is free, and what its own files
+    // take. The WAL's files count for the store's disk only if they are on it.
     r.wal_capacity = r.wal_free + wal;
     // Deleted files that a snapshot keeps open are not listed, but their space will come back.
     r.capacity = r.free + std::min(before->store(), after->store()) + after->ballast +
@@ -145,6 +154,8 @@ Status DiskMonitor::ReadDisks() {
 
 bool DiskMonitor::MayKeepReadings(MonoTime now) const {
   const DiskReadings& r = readings_;
+  // Applied entries change the files. A write that waits, or waited at the last measurement, needs
+  // to learn of freed space at once.
   const bool is_usable = now < readings_expire_ && r.listed;
   const bool has_applied = r.applied != disk_.applied.load();
   const bool write_waits = r.wanted + r.apply_wanted + disk_.wanted + disk_.apply_wanted > 0;
@@ -155,8 +166,9 @@ bool DiskMonitor::MayKeepReadings(MonoTime now) const {
   if (disk_.short_of_space() || history_.awaits_collection || snapshots_.busy()) {
     return false;
   }
-  // Other programs may fill the disk, so the free space is read each time. That is cheap. A change
-  // of less than 1% does not matter far from a shortage.
+  // Other programs may fill the disk, so the free space is read each time. That is cheap. On a
+  // shared disk it always changes a little, so a change of less than 1% is ignored. That is safe
+  // only above kShortageEndUnits, where such an error cannot hide a shortage.
   const auto is_ample_and_unchanged = [&](const std::string& dir, int64_t before) {
     return before > kShortageEndUnits * r.unit &&
            std::abs(FreeBytesOf(c_.files, dir) - before) < before / 100;
@@ -169,13 +181,15 @@ Status DiskMonitor::Measure(MonoTime now) {
   bool is_unlimited = FreeBytesOf(c_.files, c_.member_dir) == kUnlimitedDisk &&
                       FreeBytesOf(c_.files, wal_dir_) == kUnlimitedDisk;
   MS_PLANT(kIgnoreDisk, is_unlimited = true);
+  // Neither disk reports its free space. The default plan limits nothing (see disk_monitor.h).
   if (is_unlimited) {
     disk_.plan.Set({});
     return absl::OkStatus();
   }
   Status listed;
   if (!MayKeepReadings(now)) {
-    // Spare inodes are to a disk without inodes what the ballast is to one without space.
+    // A file system can run out of inodes while bytes are free, and the member would exit when it
+    // cannot create a file. So it holds back a few, and replaces here those that it has used.
     c_.files.HoldInodes(c_.member_dir);
     c_.files.HoldInodes(wal_dir_);
     listed = ReadDisks();
@@ -207,12 +221,15 @@ Status DiskMonitor::Measure(MonoTime now) {
 // A replaced store is kept for the operator to examine, but it lowers the disk limit. Without this
 // step, a member could stay full for good after a repair.
 Status DiskMonitor::ShrinkReplacedStore(const DiskPlan& plan) {
+  // While the store is faulty, nothing has replaced it yet, and SnapshotReceiver decides what to
+  // delete. `current_disk_limit` is used because it shows a loss of capacity at once, so this
+  // evidence goes before an emergency compaction deletes history.
   if (!c_.shared.repair.store_ok() ||
       !Fill{readings_.store_bytes, plan.current_disk_limit}.almost_full()) {
     return absl::OkStatus();
   }
-  // The goal comes on top of a fixed reserve. Each measurement thus frees a little more, until the
-  // store is no longer almost full.
+  // ShrinkFaultyStore() adds a fixed reserve to the goal. Asking for the space that is already free
+  // thus frees that much more at each measurement, until the store is no longer almost full.
   const ShrinkGoal goal{.free_bytes = static_cast<uint64_t>(readings_.free)};
   return ShrinkFaultyStore(c_.files, c_.member_dir, stores_.dir(), goal).status();
 }
