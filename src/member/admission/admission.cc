@@ -65,8 +65,9 @@ Error AdmissionChecks::CheckEntry(const Proposal& proposal, uint64_t id) const {
   if (options_.shadow && proposal.kind != RequestKind::kClusterMemberAttrSet) {
     return Error::kNotSupportedForLearner;
   }
-  // Reject a user name that is not valid UTF-8. No such user can exist. The name must also stay out
-  // of the Raft log, because an etcd member would crash when applying the entry.
+  // Reject a user name that is not valid UTF-8. The name must stay out of the Raft log, because the
+  // protobuf decoder of etcd 3.7 rejects such a string. A member that runs it would panic at the
+  // entry, and again after every restart.
   if (!ValidUtf8(proposal.info.username)) {
     return Error::kPermissionDenied;
   }
@@ -75,7 +76,9 @@ Error AdmissionChecks::CheckEntry(const Proposal& proposal, uint64_t id) const {
     return error;
   }
   // --max-request-bytes does not count Mainstay's extra header fields, so that it admits the same
-  // requests as in etcd. The quota table is exempt, because it has limits of its own.
+  // requests as in etcd. kQuotaRequestKind is the entry that replaces the prefix quotas. It carries
+  // all of them at once and has limits of its own. It is exempt, or a low --max-request-bytes could
+  // keep the quotas from being changed.
   EntryHeader header;
   header.id = id;
   header.username = proposal.info.username;

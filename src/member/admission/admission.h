@@ -7,7 +7,9 @@
 //    1. The member is a ready voter with a healthy store, and has a leader if the call requires
 //       one.
 //    2. The write fits the quota, if the quota works as in etcd, through a stored NOSPACE alarm. It
-//       does so while a member runs etcd, or if it is below 16 MiB. Otherwise kNoSpace.
+//       does so while a member runs etcd, which knows only that alarm. It also does so below
+//       16 MiB, because tests use such quotas to provoke the alarm. Otherwise kNoSpace. With
+//       authentication, only Admit() makes this check, so that a denied write raises no alarm.
 //    3. The request is valid, and a transaction is not too expensive and gets the memory for its
 //       operations. One request could otherwise stall every member's applier.
 //    4. The member is not stalled (StallGuard). Otherwise it sends the client to another member.
@@ -15,8 +17,10 @@
 //       deny either first catches up with the leader, because it may not have applied the login or
 //       the grant yet. This check precedes 7 to 9, so that a denied write cannot cause an emergency
 //       compaction.
-// AdmissionChecks::Admit() then runs on the same thread. It repeats 1 and 2 for the writes that
-// other handlers make, such as those of locks:
+// AdmissionChecks::Admit() then runs on the same thread. The writes of other handlers, such as
+// those of locks, can reach it without check 2, so it makes that check too. Of check 1, it repeats
+// only that the member is not stopping and that its store is healthy. Otherwise a write would wait
+// for an applier that has stopped. Then come these checks:
 //    6. The entry would crash no etcd member, and it is within --max-request-bytes. A shadow
 //       refuses all writes here, except for publishing its own attributes.
 //    7. The write fits its prefix quota (QuotaChecker, kPrefixQuota), or the budget for leases or
@@ -54,8 +58,8 @@ class AdmissionChecks {
                   WriteExaminer& examiner)
       : options_(options), shared_(shared), space_(space), examiner_(examiner) {}
 
-  // Makes the checks 1, 2, 6 and 7 on `write`, which holds the entry for `proposal`, and returns
-  // the first error. Fills in `write.claim` for check 9.
+  // Calls CheckServing(), makes the checks 2, 6 and 7 on `write`, which holds the entry for
+  // `proposal`, and returns the first error. Fills in `write.claim` for check 9.
   Admission Admit(const Proposal& proposal, PendingProposal& write);
 
   // Returns kStopped or kStoreFault if the member serves no requests, and otherwise kOk.

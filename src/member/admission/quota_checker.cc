@@ -59,7 +59,8 @@ std::vector<QuotaChecker::Share> QuotaChecker::SharesOf(const PrefixQuotas& quot
       }
     }
   }
-  // Of the quotas for one prefix, those with the fewest wildcards apply. See IsOverridden().
+  // Of the quotas for one prefix, those with the fewest wildcards apply. Otherwise
+  // "/registry/pods/" could not be given more than a general quota for "/registry/*/".
   const auto rank = [](const Share& share) {
     return std::pair(share.prefix, std::ranges::count(share.quota->pattern, '*'));
   };
@@ -97,7 +98,8 @@ Admission QuotaChecker::Check(const std::shared_ptr<const PrefixQuotas>& quotas,
     }
     for (const PutEffect& put : share.puts) {
       // A put under nested quotas is in several shares, but is held only once. The shares come in
-      // key order, so a put is new if it lies after the last one that was taken.
+      // key order, so a put is new if it lies after the last one that was taken. A quota that only
+      // warns ignores the unfinished writes, so its puts need not be held.
       if (!share.quota->warn_only && (limited.empty() || limited.back() < &put)) {
         limited.push_back(&put);
       }
@@ -111,8 +113,10 @@ Admission QuotaChecker::Check(const std::shared_ptr<const PrefixQuotas>& quotas,
 
 Admission QuotaChecker::CheckShare(const Share& share, const mvcc::ReadView& view, MonoTime now) {
   mvcc::Usage growth;
-  // A write gets the allowance only if all of its puts are renewals or deletion steps. New keys and
-  // large values get none, or a flood of protected keys would use it up.
+  // A write gets the allowance only if all of its puts are renewals or deletion steps.
+  // VitalKind::kProtected is any other put to a protected key, such as one that is too large to be
+  // a renewal. Such puts and new keys get no allowance, or a flood of protected keys would use it
+  // up.
   bool gets_allowance = true;
   for (const PutEffect& put : share.puts) {
     growth += GrowthOf(put.key, put.bytes, view);
@@ -121,6 +125,8 @@ Admission QuotaChecker::CheckShare(const Share& share, const mvcc::ReadView& vie
   }
   const PrefixQuota& quota = *share.quota;
   const mvcc::Usage usage = view.UsageOfPrefix(share.prefix);
+  // A limit of 0 means no limit, and an allowance would turn it into one. The limit on keys needs
+  // no allowance, because these puts create none.
   const int64_t bytes_max =
       gets_allowance && quota.bytes > 0 ? BytesWithAllowance(share, usage.live_bytes) : quota.bytes;
   const auto exceeds_with = [&](const mvcc::Usage& others) {
@@ -194,6 +200,7 @@ int64_t QuotaChecker::BytesWithAllowance(const Share& share, int64_t live_bytes)
   int64_t base = share.quota->bytes;
   const size_t id = absl::HashOf(share.prefix);
   if (live_bytes <= base) {
+    // The prefix is back within its quota, so the allowance starts at the quota again.
     oversized_.erase(id);
   } else if (oversized_.size() < kOversizedPrefixesMax || oversized_.contains(id)) {
     int64_t& lowest = oversized_.try_emplace(id, live_bytes).first->second;

@@ -5,11 +5,16 @@
 // concurrent puts would all see the same free space, and all would pass. QuotaChecker therefore
 // remembers their keys until they are applied or have failed.
 //
+// Two kinds of vital writes get an "allowance" beyond a quota. A "renewal" is a put of at most 4
+// KiB to an existing protected key, such as the update of a Kubernetes Lease object. It has nothing
+// to do with LeaseKeepAlive. A "deletion step" is an update with which Kubernetes prepares to
+// delete an object, for example by adding a deletion timestamp.
+//
 // Invariants  I1 A write passes only if the prefix stays within its quota when this write and all
 //                unfinished ones are applied, in any order and whichever of their branches run.
-//             I2 Renewals and deletion steps (see VitalKind) may exceed a byte limit by a fixed
-//                allowance. Kubernetes adds a timestamp to an object before it deletes the object,
-//                so a full prefix could otherwise not be emptied.
+//             I2 Renewals and deletion steps may exceed a byte limit by a fixed allowance. Both can
+//                make a value a little longer. In a full prefix, a Lease could otherwise not pass
+//                to a holder with a longer name, and no object could be marked for deletion.
 // Threads     All methods are thread-safe, and never read the disk.
 // Errors      kPrefixQuota, or kTooManyRequests if too many puts are unfinished.
 // Limits      A member does not know the unfinished writes of the other members.
@@ -42,7 +47,7 @@ struct PutEffect {
   int64_t bytes = 0;   // The size of the new version.
   int64_t growth = 0;  // How much larger it is than the current version, or 0.
   bool creates = false;
-  std::optional<VitalKind> vital = {};
+  std::optional<VitalKind> vital = {};  // The kind of vital write that the put is, if any.
 };
 
 // The result of examining a write.
@@ -99,6 +104,7 @@ class QuotaChecker {
   Counter& refusals_;
   Counter& warnings_;
   // Receives the keys of finished writes, so that the thread that finishes one has constant work.
+  // The capacity 0 means no limit, because a dropped item would leave its keys unfinished forever.
   const std::shared_ptr<BoundedQueue<HeldKeys>> finished_ =
       std::make_shared<BoundedQueue<HeldKeys>>(0);
 

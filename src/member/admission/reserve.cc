@@ -70,6 +70,8 @@ void ReservePart::Take(const SpaceClaim& claim, int64_t revision) {
 
 int64_t ReservePart::ReleasableBytes(int64_t grown) const {
   // Growth that was charged but is not in the store comes back too, once its write is compacted.
+  // Only the uncompacted part of it counts, because Release() gives back the rest without a new
+  // compaction.
   return history_.total + std::clamp<int64_t>(growth_.total - grown, 0, uncompacted_growth_);
 }
 

@@ -24,14 +24,17 @@ constexpr int64_t kLimitToMarginRatio = 64;
 // A member does not know the other members' writes in flight. If each member filled the free space,
 // they would together exceed the limit. With a fifth each, even five members stay within it.
 constexpr int64_t kFreeToInFlightRatio = 5;
-// The size of each part of the reserve in sixteenths, by VitalKind. The largest part is for the
-// renewals of critical keys, which never pause and without which the control plane fails.
+// The size of each part of the reserve in sixteenths, by VitalKind: critical renewals, new critical
+// keys, other renewals, other puts to protected keys, and deletion steps. The sum is fixed, so a
+// larger part for one kind would make another run out earlier. The largest part is for the renewals
+// of critical keys, which never pause and without which the control plane fails.
 constexpr std::array<int64_t, kVitalKinds> kReserveSixteenths = {7, 1, 2, 3, 3};
 
 // Only the first write of each queue is tried again. Writes that wait for different things need
 // different queues, or a flood at the front would block a write that already fits.
 //
 // The queues 0 to 255 are for puts that wait for their margin, in steps of 1/1024 of the limit.
+// Finer steps would block fewer writes, but each retry visits every queue that is in use.
 constexpr int64_t kWaitQueues = 256;
 // The queue of the puts with ignore_value.
 constexpr int kUncertainQueue = -1;
@@ -64,19 +67,24 @@ SpaceGate::Verdict SpaceGate::Decide(SpaceClaim claim,
                                      uint64_t sequence,
                                      MonoTime now) {
   const int64_t unit = options_.disk_unit();
+  // A put with ignore_value stores more than its entry holds, so the larger size counts.
   const int64_t cost =
       DiskCostOf(std::max(entry_bytes, static_cast<size_t>(claim.bytes))) + claim.tombstone_bytes;
   // As the disk fills, writes stop in the reverse order of their use for emptying it. Ordinary puts
   // stop at least four units before the end (DiskPlan::put_budget, in DecideByDisks()). Vital puts
   // and writes without a put go on. The large ones among them stop at two units, so that a few
-  // large requests cannot take the space of many deletes, compactions and renewals. The small ones
-  // stop just before the last unit, where the entries of other members stop
-  // (DiskPlan::entry_budget).
+  // large requests cannot take the space of many deletes, compactions and renewals. A small write
+  // costs at most a sixteenth of a unit, so that many of them fit after that.
+  //
+  // The small ones stop a quarter of a unit before DiskGuard stops all small entries. That quarter
+  // stays for the entries that do not pass this gate, such as lease expiries and the deletes of
+  // other members.
   const bool small = cost <= unit / 16;
   const bool may_use_last_space = claim.bytes == 0 || claim.vital;
   const int64_t kept_free = small ? unit + unit / 4 : 2 * unit;
   if (may_use_last_space && !FitsDisk(cost, disk_.plan.Get().budget - kept_free)) {
-    // The ballast is held back for these writes, and not for ordinary puts.
+    // The ballast is held back for these writes, and not for ordinary puts. A flood of those would
+    // use it up, and leave nothing for the deletes.
     disk_.needs_ballast.store(true);
     return {.action = Action::kWait, .queue = small ? kSmallWriteQueue : kLargeWriteQueue};
   }
@@ -101,7 +109,8 @@ SpaceGate::Verdict SpaceGate::Decide(SpaceClaim claim,
 bool SpaceGate::FitsDisk(int64_t cost, int64_t budget) {
   // `logged` covers the entries of all members, but not the writes in flight that have yet to reach
   // the log. The second estimate covers those, and assumes that the other members have as many in
-  // flight. The two overlap, so the larger one counts.
+  // flight. The two overlap, so the larger one counts. `expanded` is what applied entries have
+  // written beyond their cost, such as the tombstones of a range delete.
   const int64_t charged =
       std::max(disk_.logged.load(), disk_.applied.load() + 2 * disk_cost_in_flight_);
   if (charged + disk_.expanded.load() + cost <= budget) {
@@ -145,9 +154,10 @@ SpaceGate::Verdict SpaceGate::DecidePut(const SpaceClaim& claim,
   if (verdict.action == Action::kPass && !renews) {
     verdict = DecideByDisks(disk_cost);
   }
-  // A critical renewal uses the reserve whenever it would have to wait. Other vital writes obey
-  // their margins until the store is near its limit. A flood of them would otherwise pass its own
-  // margin, and fill the space that this margin keeps for other directories.
+  // A critical renewal uses the reserve whenever it would have to wait, because a wait could cost
+  // the control plane its leader election. Other vital writes obey their margins until the store is
+  // near its limit. A flood of them would otherwise pass its own margin, and fill the space that
+  // this margin keeps for other directories.
   const bool may_use_reserve =
       claim.vital && (IsNearLimit(fill) || claim.vital == VitalKind::kCriticalRenewal);
   if (verdict.action != Action::kPass && !(may_use_reserve && TakeReserve(claim))) {
@@ -166,9 +176,10 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
   if (std::cmp_greater(bytes - std::max<int64_t>(fill.free(), 0) / kFreeToInFlightRatio,
                        options_.max_request_bytes)) {
     // A transaction can take far more space than its own size, for example by copying values. The
-    // rule below admits a write of any size while some space is free, so this one would jump over
-    // all margins and far beyond the limit. It is refused before MarginOf() can ask for a
-    // compaction, because ordinary writes may still fit without one.
+    // rule below admits a write of any size while some space is free. So a write may exceed this
+    // member's fifth of the free space only by one request. A larger one would jump over all
+    // margins and far beyond the limit. It is refused before MarginOf() can ask for a compaction,
+    // because ordinary writes may still fit without one.
     return {.action = Action::kRefuse,
             .error = Error::kNoSpace,
             .detail =
@@ -217,10 +228,13 @@ int64_t SpaceGate::MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime 
   const auto share = [&fill](const mvcc::Usage& usage) {
     return std::min(usage.history_bytes / kHistoryToMarginRatio, fill.limit / kLimitToMarginRatio);
   };
-  // The write's own size is part of the margin, so that it does not end inside the margin.
+  // The write's own size is part of the margin, so that it does not end inside the margin. It
+  // counts only up to one request, or a single large transaction could demand the compaction of
+  // much more history.
   int64_t margin = share(total) + static_cast<int64_t>(std::min(static_cast<uint64_t>(claim.bytes),
                                                                 options_.max_request_bytes));
   for (const std::string_view level : LevelsOf(claim.key)) {
+    // The last level is the key itself. As a prefix, it would include the history of its neighbors.
     margin += share(level == claim.key ? view.UsageOf({level, {}}) : view.UsageOfPrefix(level));
   }
   // Ask for a compaction one share before the margin is reached, so that a steady writer does not
@@ -228,6 +242,7 @@ int64_t SpaceGate::MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime 
   if (const int64_t wanted = margin + share(total); fill.free() <= wanted) {
     space_.AddDemand({.free_bytes = wanted + share(total)});
   }
+  // A full store stops all ordinary puts, so this prefix is not to blame then.
   if (!fill.full() && fill.free() <= margin && warnings_.Allow(now)) {
     MS_LOG(kWarn,
            "delaying writes to a prefix that creates history faster than it can be compacted")
@@ -248,9 +263,11 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
   const bool fits = room >= (claim.vital == VitalKind::kDeletion ? 1 : claim.bytes);
   const mvcc::ReadView view = store_.View();
   const int64_t grown = LiveGrowth(view);
-  // Ask for a compaction before the part is used up, so that renewals need not fail meanwhile. It
-  // deletes history, so it must give back a useful amount. The store must also be near its limit.
-  // Otherwise renewals in a branch that never runs could cause a compaction in a store at 80%.
+  // Ask for a compaction when a quarter of the part is left, which the renewals use until the
+  // compaction ends. It deletes history, so it must give back a useful amount, here a sixteenth of
+  // the part. It covers only the older half of the writes, so that watchers keep the newest
+  // history. The store must also be near its limit. Otherwise renewals in a branch that never runs
+  // could cause a compaction in a store at 80%.
   const bool running_low = room < size / 4;
   if (running_low && part.ReleasableBytes(grown) > size / 16 && IsNearLimit(space_.fill())) {
     space_.AddDemand({.revision = part.median_revision(), .revision_min = part.oldest_revision()});
@@ -264,6 +281,8 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
 
 int64_t SpaceGate::LiveGrowth(const mvcc::ReadView& view) {
   const int64_t live = view.UsageOfPrefix("").live_bytes;
+  // Growth counts from the lowest size. If it counted from the size at which the reserve came into
+  // use, a delete would hide what vital writes add afterward.
   live_bytes_min_ = std::min(live_bytes_min_.value_or(live), live);
   // If memory limits the store, new keys can exceed the index budget with hardly any live bytes.
   // That excess counts as growth too. Otherwise each compaction would refill the reserve for more

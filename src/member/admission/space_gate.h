@@ -15,6 +15,9 @@
 //   - A put is refused if it does not fit the disks of a quorum, according to the members' reports.
 //     It could not commit, and the deletes behind it in the log could not either.
 //
+// A "renewal" is a small update of a protected key, and not a LeaseKeepAlive. It is "critical" if
+// the control plane itself depends on the key and tenants cannot write it.
+//
 // A write is "in flight" from when it passes until it is applied or lost. The store does not show
 // it yet, so SpaceGate counts it separately.
 //

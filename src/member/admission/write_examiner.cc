@@ -24,10 +24,12 @@ constexpr int64_t kDeletionGrowthBytesMax = 4096;
 
 // Each scan of RocksDB holds a whole key for each of hundreds of table files, so very long keys
 // would exhaust the memory. A key may therefore take only this fraction of the index budget. Keys
-// of up to kKeyBytesMin are always allowed.
+// of up to kKeyBytesMin are always allowed, so that a member with little memory refuses no key of
+// an ordinary length.
 constexpr int64_t kIndexBudgetToKeyRatio = 1024, kKeyBytesMin = 32 << 10;
 
-// A lease up to this TTL may use more of the budget, because it soon gives its space back.
+// A lease up to this TTL may use more of the budget, because it soon gives its space back. A higher
+// threshold would let one user hold that extra share for longer.
 constexpr uint64_t kShortLeaseSeconds = 60;
 
 // Returns the TTL of a LeaseGrantRequest in seconds. In canonical form, it is the first field.
@@ -100,6 +102,8 @@ Admission WriteExaminer::Examine(RequestKind kind,
     case RequestKind::kAuthUserGrantRole:
     case RequestKind::kAuthRoleAdd:
     case RequestKind::kAuthRoleGrantPermission:
+      // Only the requests that can enlarge the users and roles are checked. Deletes must pass, or a
+      // used-up budget could never be freed.
       return CheckAuthBudget();
     default:
       return {};
@@ -115,6 +119,7 @@ Admission WriteExaminer::Examine(RequestKind kind,
 //   - The whole budget, for root.
 Admission WriteExaminer::CheckLeaseBudget(std::string_view user, std::string_view grant) const {
   int64_t budget = space_.leases_max();
+  // Without authentication, the clients cannot be told apart, so all get the whole budget.
   if (users_.enabled()) {
     const std::shared_ptr<const auth::View> users = users_.view();
     const auth::Account* const account = users->Find(user);
@@ -165,7 +170,8 @@ std::optional<VitalKind> WriteExaminer::VitalKindOf(const mvcc::PutRequest& put,
     return protection == Protection::kCritical ? VitalKind::kCriticalRenewal : VitalKind::kRenewal;
   }
   // New keys have a part of their own, because no compaction gives their space back. A flood of
-  // them would otherwise end the renewals for good.
+  // them would otherwise end the renewals for good. Only small critical keys get that part, or a
+  // tenant's new keys could keep the control plane from creating its own.
   if (protection == Protection::kCritical && effect.creates && small) {
     return VitalKind::kCriticalCreation;
   }
@@ -202,7 +208,8 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
       puts, [this](const mvcc::PutRequest& put) { return ProtectionOf(put) != Protection::kNone; });
   // Most writes need no lookup in the key index. Without one, each put counts as a new key, with
   // INT32_MAX standing for a large revision. The current version matters only if the write may use
-  // the reserve, copies a value, or must fit a prefix quota.
+  // the reserve, copies a value, or must fit a prefix quota. In an almost full store, any put may
+  // be a deletion step and so use the reserve.
   const bool may_use_reserve = claim->goes_first || fill.almost_full();
   const bool looks_up = may_use_reserve || copies > 0 || has_quotas;
   const mvcc::ReadView view = looks_up ? store_.View() : mvcc::ReadView();
@@ -227,6 +234,8 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   std::ranges::sort(effects, {},
                     [](const PutEffect& put) { return std::pair(put.key, -put.bytes); });
   effects.erase(std::ranges::unique(effects, {}, &PutEffect::key).begin(), effects.end());
+  // The margin and the reserve go by one key. It is that of the largest put, so that a tiny put in
+  // a quiet directory cannot disguise a flood.
   claim->key = std::ranges::max(effects, {}, &PutEffect::bytes).key;
   for (const PutEffect& effect : effects) {
     claim->bytes += effect.bytes;

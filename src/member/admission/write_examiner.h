@@ -5,6 +5,8 @@
 // It runs on the caller's thread. The raft thread then sees only the claim, so a transaction with
 // thousands of puts cannot delay heartbeats and other writes.
 //
+// The glossary defines renewals, deletion steps and critical keys.
+//
 // Leases, users and roles have budgets of their own, because SpaceGate passes every write without a
 // put. A client could otherwise fill the store and the memory with them.
 //
@@ -52,6 +54,8 @@ class WriteExaminer {
                         SpaceClaim* claim);
   Admission CheckLeaseBudget(std::string_view user, std::string_view grant) const;
   Admission CheckAuthBudget() const;
+  // Returns whether the key is protected or critical, according to the key schema, which knows
+  // Kubernetes' keys, and to the prefixes that the operator protects.
   Protection ProtectionOf(const mvcc::PutRequest& put) const;
   // Returns the kind of vital write that `put` is, if any.
   std::optional<VitalKind> VitalKindOf(const mvcc::PutRequest& put, const PutEffect& effect) const;

@@ -22,12 +22,15 @@ constexpr size_t kBacklogBytesMax = 256 << 20;
 // fail.
 constexpr size_t kLightShareDivisor = 16;
 // The window is at most this fraction of the quota. The store does not show the writes in flight,
-// so a larger window on each member could carry a small store far beyond its quota.
+// so a larger window on each member could carry a small store far beyond its quota. The rule does
+// not apply without a quota, or to a tiny one that keeps the behavior of etcd
+// (Options::manages_space()).
 constexpr int64_t kQuotaToWindowRatio = 128;
 // Writes up to this size may skip the queue, as long as the cost of such writes in flight is below
-// the following limits. Without the limits, a flood over many connections would bypass the window.
-// Protected writes have the higher limit, so that others cannot crowd them out. Higher limits would
-// let more writes skip the queue, but each would wait behind more of them in Raft.
+// the following limits. A larger write would itself delay the express writes behind it. Without the
+// limits, a flood over many connections would bypass the window. Protected writes have the higher
+// limit, so that others cannot crowd them out. Higher limits would let more writes skip the queue,
+// but each would wait behind more of them in Raft.
 constexpr size_t kExpressBytesMax = 64 << 10;
 constexpr int64_t kQuietExpressCostMax = 64 << 10;
 constexpr int64_t kProtectedExpressCostMax = 256 << 10;
@@ -89,7 +92,9 @@ bool WriteScheduler::MaySkipQueue(const PendingProposal& write) const {
       window_.express_cost() >= kProtectedExpressCostMax) {
     return false;
   }
-  // A connection with a backlog is part of the overload, and must take its turn.
+  // A connection with a backlog is part of the overload, and must take its turn. A write with
+  // `goes_first`, which is a lease grant or puts only protected keys, skips the queue even then. A
+  // Kubernetes Lease could otherwise expire behind its own connection's backlog.
   return (window_.express_cost() < kQuietExpressCostMax &&
           waiting_.Backlog(write.connection) == 0) ||
          write.claim.goes_first;
@@ -104,6 +109,7 @@ void WriteScheduler::Add(PendingProposal write, MonoTime now) {
   }
   write.waiter.connection = write.connection;
   // A new write must not take the space for which queued writes are waiting.
+  // Only a write that goes out of turn is express. All others count against the window.
   const bool its_turn = waiting_.empty() && HasSpace(now);
   if (its_turn || MaySkipQueue(write)) {
     const SpaceGate::Verdict verdict = Ask(write, now);
@@ -200,6 +206,7 @@ void WriteScheduler::Enqueue(Queue& queue, PendingProposal write) {
   ++backlog_;
   backlog_bytes_ += write.data.size();
   const uint64_t connection = write.connection;
+  // Without the fixed cost, a flood of tiny writes would get far more than its share of turns.
   const uint64_t cost = SizeWithWork(write) + WriteWindow::kCostPerWrite;
   queue.Push(connection, cost, std::move(write));
 }
@@ -241,6 +248,7 @@ void WriteScheduler::OnWindowMoved() {
 }
 
 void WriteScheduler::Tick(MonoTime now) {
+  // A compaction or a new disk plan can make space although no write has finished.
   OnWindowMoved();
   if (gate_ != nullptr) {
     gate_->ReleaseReserve();

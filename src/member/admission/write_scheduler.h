@@ -94,6 +94,7 @@ class WriteScheduler {
   void FailOlderThan(MonoTime time, Error error);
   void Fail(PendingProposal& write, Reply reply);
   void WarnOfOverload(MonoTime now);
+  // Tells SpaceGate which writes have finished, and lets the delayed writes try again.
   void OnWindowMoved();
 
   const Options& options_;

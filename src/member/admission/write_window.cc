@@ -24,6 +24,7 @@ constexpr int64_t kInitialWindowCost = 1 << 20;
 // says little about the pipeline.
 constexpr int kBaseRiseDivisor = 4;
 // The smallest window must count as small when it is full, or a backlog would end all measurements.
+// The extra 32 KiB are for its last write, which can exceed the limit.
 constexpr int64_t kSmallProbeCostMax = WriteWindow::kCostMin + (32 << 10);
 // The latency of small writes is a mean of about this many probes. On a starved host, the minimum
 // is far below what the smallest window achieves, and the window would never grow.
@@ -77,6 +78,7 @@ uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now, int64_t ex
   const uint64_t sequence = next_sequence();
   writes_.push_back(write);
   if (express) {
+    // An express write is no probe, because the limit that a probe adapts does not apply to it.
     express_cost_ += write.cost;
     return sequence;
   }
@@ -138,6 +140,10 @@ void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
   base_latency_ = base = std::min(base, latency);
   small_latency_ = small = std::min(small, kJitterMax * latency);
   const bool has_quiet_client = now - kQuietClientMemory < last_quiet_client_;
+  // The factor 2 leaves room for a write that waits for the running WAL sync before its own. A
+  // quiet client's target ignores `base`, which may have been measured with a large write and would
+  // justify a long queue. The other target takes the larger of the two, because a target below what
+  // the smallest window achieves would keep the window from ever growing.
   const std::chrono::nanoseconds target = has_quiet_client
                                               ? 2 * small + kQueueingForLatency
                                               : 2 * std::max(base, small) + kQueueingForThroughput;
