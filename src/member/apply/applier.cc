@@ -19,13 +19,15 @@ namespace mainstay::member {
 namespace {
 
 // The delay before retrying a compaction step that made no progress. A step makes no progress while
-// a reader still needs the revisions that the step would remove.
+// a reader still needs the revisions that the step would remove. A shorter delay would mostly poll
+// in vain, and a longer one would free the space later.
 constexpr std::chrono::nanoseconds kCompactionRetry = std::chrono::milliseconds(20);
 // The key index may grow by this fraction of its budget while a compaction takes its pauses. Beyond
 // that, entries wait for the compaction. Without any slack, every compaction of a store at its
 // memory limit would stop all writes.
 constexpr int64_t kBudgetToCompactionSlackRatio = 8;
-// A smaller result takes hardly more memory than its call, for which the connection has paid.
+// A smaller result takes hardly more memory than the client's request, which is already charged to
+// the client's connection.
 constexpr size_t kUnchargedReplyBytesMax = 4 << 10;
 // How often the applier looks whether the event loops have taken over the results that hold it up.
 // An event loop needs only a moment for that, so a longer interval would mostly add latency.
@@ -51,7 +53,10 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
   // hashed now, because its changes will have left `batch_` when the entry ends.
   p_.state.on_step = [this](const backend::WriteBatch& before) {
     hash_.AddStep(applying_, before, std::exchange(unhashed_from_, batch_.count()));
-    batch_entries_ = kBatchEntriesMax;  // The batch ends with this entry.
+    // End the batch with this entry. The step has shrunk `batch_`, so Full() would take the batch
+    // for a small one. Further entries would delay its replies and pile up its watch events. Until
+    // it is published, readers must also count keys by scanning, and a crash undoes all steps.
+    batch_entries_ = kBatchEntriesMax;
   };
   TrackCompaction(c_.clock.Now());
   PublishProgress();
@@ -61,6 +66,7 @@ Applier::Applier(const Context& context, ApplyEvents& events, Params params)
 }
 
 MonoTime Applier::NextWake() const {
+  // A stopped applier takes no compaction step, so an overdue timer would make its thread spin.
   if (!c_.shared.repair.may_lead_and_apply() || c_.shared.fatal.raised()) {
     return kNever;
   }
@@ -186,8 +192,12 @@ void Applier::HandleLeadership(bool leads, Term term) {
 //
 // The timers get a grace period, because the previous leader may keep renewing leases until it
 // notices that it was deposed. Without the grace period, a lease could expire although its client
-// has just renewed it.
+// has just renewed it. The grace period covers the time that a leader needs to notice a lost
+// quorum. It is at least kSilenceMax, for which a leader renews leases without hearing from a
+// quorum, whatever its flags.
 void Applier::StartOfTerm(Term term) {
+  // A term can have several empty entries, because Raft replaces a configuration change by one
+  // while an earlier change is pending. Promoting again would restart the TTLs of all leases.
   if (term == leads_term_ && p_.state.lessor.primary_term() != std::optional(term)) {
     const lease::Time grace = std::max(c_.options.deposed_leader_max(), Leadership::kSilenceMax);
     p_.state.lessor.Promote(term, saw_other_voters_ ? grace : lease::Time(0), c_.clock.Now());
@@ -201,7 +211,8 @@ void Applier::StartOfTerm(Term term) {
 void Applier::HandleEntry(ApplyItem&& item) {
   MS_CHECK_EQ(item.entry.index, last_.index.Next());
   if (batch_entries_ == 0) {
-    // Watch events are built only if somebody watches. The choice cannot change within a batch.
+    // Watch events are built only if somebody watches. The choice is made once for each batch,
+    // because watchers would otherwise get only a part of its events.
     p_.state.store.KeepEvents(p_.hub.has_open_streams());
   }
   applying_ = item.entry.id();
@@ -266,8 +277,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (decoded) {
     OrderBehindKeys(entry.kind);
   }
-  // BeforePublish() and OrderBehindKeys() can write to the disk. If that has failed, the entry must
-  // not be applied.
+  // OrderBehindKeys() can write the batch. If that has failed, the earlier entries are not
+  // published, and this one must not show its effect before them (I5).
   if (c_.shared.fatal.raised()) {
     if (item.waiter) {
       item.waiter->responder.Send(Error::kStopped);
@@ -282,6 +293,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (expansion_.waiting()) {
     return false;
   }
+  // Record who wrote the new revision. A request that changed no key has no revision of its own.
   if (p_.state.store.revision() != revision_before) {
     if (const std::optional<mvcc::WriteOrigin> origin = OriginOfWrite(entry)) {
       p_.state.store.RecordOrigin(*origin);
@@ -302,6 +314,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
 }
 
 void Applier::FollowUp(ApplyEffects& effects, MonoTime start, std::chrono::nanoseconds took) {
+  // The alarm is needed only if the quota works as in etcd. Otherwise vital writes exceed the quota
+  // on purpose, and the alarm would stop them.
   bool needs_alarm = effects.over_quota && p_.space.quota_raises_alarm();
   MS_PLANT(kStoreFullAlarm, needs_alarm = effects.over_quota);
   // A member that is catching up can be behind with its compactions, and only seems to be full. Its
@@ -366,6 +380,7 @@ void Applier::TrackCompaction(MonoTime now) {
 void Applier::WarnOfSlowApply(const DecodedEntry& entry,
                               Index index,
                               std::chrono::nanoseconds took) {
+  // A client can choose a long name, which must not flood the log.
   constexpr size_t kNameBytesMax = 64;
   metrics_.slow_applies.Add();
   const std::optional<uint64_t> suppressed = metrics_.slow_lines.Admit(c_.clock.Now(), took);
@@ -469,6 +484,7 @@ void Applier::PublishProgress() {
   // The applied index comes after the revision and the term. A thread that has waited for an index
   // must not then read the revision of an earlier one.
   c_.shared.applied_index.store(last_.index.value(), std::memory_order_release);
+  // The raft thread holds writes back until the applied index advances.
   c_.shared.raft.Wake();
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
@@ -543,8 +559,9 @@ bool Applier::CompactStep(MonoTime now) {
     next_compaction_step_ = end + kCompactionRetry;
   }
   compacting_ = p_.state.store.compacting();
-  // As in etcd, --compaction-sleep-interval adds a pause after every --compaction-batch-limit
-  // removed versions. It lets an operator slow the compaction down further.
+  // --compaction-sleep-interval adds a pause after every --compaction-batch-limit removed versions.
+  // It lets an operator slow the compaction down further. etcd has the same flags, but counts the
+  // revisions that it scans, including those that it keeps.
   if (const int64_t limit = c_.options.compaction_batch_limit;
       compacting_ && c_.options.compaction_sleep_interval.count() > 0 &&
       p_.state.store.entries_removed() / limit != removed_before / limit) {
@@ -560,7 +577,7 @@ bool Applier::CompactStep(MonoTime now) {
     metrics_.compaction_total_ms.Observe(Seconds(end - compaction_began_) * 1000);
     metrics_.compaction_last.Set(static_cast<double>(
         std::chrono::duration_cast<std::chrono::seconds>(c_.clock.WallNow()).count()));
-    SendReplies();
+    SendReplies();  // Physical compactions have waited for this, and no batch may follow.
   }
   return done_something;
 }
@@ -627,6 +644,7 @@ void Applier::FailAll(Error error) {
       replies_.Add(item.waiter->responder, error);
     }
     if (item.reads) {
+      // The index does not matter, because FailWaiting() fails all of these reads.
       reads_waiting_.emplace(0, std::move(item.reads->reads));
     }
   }

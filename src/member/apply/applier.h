@@ -60,7 +60,10 @@ class ApplyEvents {
   virtual void OnOverQuota() = 0;
   virtual void OnCompactionBegun(CompactionBegun begun) = 0;
   // The applier is about to apply `entry`, which publishes a member's client URLs. The first such
-  // entry determines the lineage ID, which must be on disk before the entry takes effect.
+  // entry determines the lineage ID, which should be on disk before the entry takes effect. A
+  // restart does not apply a flushed entry again, so the member could no longer compute the ID
+  // after a crash. It could not tell its lineage from another until it had copied the ID from a
+  // peer, or had made up a new one.
   virtual void BeforePublish(std::string_view entry) = 0;
   virtual void OnMembersChanged() = 0;
   // This member has been removed from the cluster.
@@ -238,7 +241,8 @@ class Applier : public Task {
   StateHash pinned_hash_ ABSL_GUARDED_BY(pin_mu_);
   std::shared_ptr<const raft::ConfState> pinned_conf_ ABSL_GUARDED_BY(pin_mu_);
   // The term as of recent Raft indexes, for MetaAt(). Each key is the last index of a write batch
-  // that changed the term. The map is never empty.
+  // that changed the term. That is exact enough, because MetaAt() is asked only for flushed
+  // indexes, which end a batch. The map is never empty.
   std::map<uint64_t, Term> term_starts_ ABSL_GUARDED_BY(pin_mu_);
   // The Raft configuration as of recent Raft indexes, for MetaAt(). Each key is the last index of a
   // write batch that changed the configuration. The map is never empty.

@@ -24,7 +24,11 @@ void Applier::BeginConf(ApplyItem&& item) {
   // The change was valid when it was proposed, but an earlier entry may have removed the member or
   // taken its URL since. Every member validates it against the same state, so all decide alike. As
   // in etcd, a refused change still goes to the Raft core, but without a member ID, so that it
-  // changes nothing there either.
+  // changes no voter or learner there.
+  //
+  // A change of places takes the same path on purpose. It is an update without a member ID, whose
+  // context holds the places. The membership refuses it, as an etcd member does, and only the Raft
+  // core acts on it.
   wait.refusal = p_.state.cluster.Validate(wait.change);
   if (wait.refusal != Error::kOk) {
     effect->node_id = raft::kNoMember;
@@ -47,6 +51,7 @@ bool Applier::FinishConf() {
   if (state.ok() && wait.refusal == Error::kOk) {
     ApplyMembership(wait, *state);
   } else if (!state.ok()) {
+    // Every member computes the same error. A fatal error would stop them all at this entry.
     MS_LOG(kWarn, "ignoring a configuration change that is invalid for the current configuration")
         .Unsigned("index", wait.item.entry.index.value())
         .Error(Message(state.status()));
@@ -55,8 +60,10 @@ bool Applier::FinishConf() {
   ++batch_entries_;
   hash_.Add(last_, batch_, changes_before);
   if (state.ok() && *state != conf_state_) {
-    // The places (raft/places.cc) can change although the member list does not, so they are stored
-    // here and not in ApplyMembership(). A restart would otherwise forget them.
+    // The places are stored here, because a change of places counts as refused (see BeginConf())
+    // and never reaches ApplyMembership(). If a restart forgot them, this member would count the
+    // votes of a directory that has lost its data. That could elect a leader that lacks a committed
+    // write.
     if (state->places != conf_state_.places) {
       backend::PutBucketEntry(batch_, kMetaBucket, kPlacesKey, raft::PlacesToJson(state->places));
     }
@@ -89,6 +96,8 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
   p_.state.cluster.Apply(wait.change, batch_);
   if (wait.change.type == membership::ChangeType::kRemoveNode) {
     // The alarms of a member that is gone would otherwise keep blocking the writes of the others.
+    // etcd differs here, and keeps them until they are disarmed. In a mixed cluster, its members
+    // therefore go on refusing the writes that this member applies.
     p_.state.alarms.DropMember(wait.change.id, batch_);
   }
   const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
@@ -104,6 +113,7 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
   }
   OnClusterChanged();
   listener_.OnMembersChanged();
+  // A restart reads the voters from here, because the WAL may no longer have this entry.
   backend::PutBucketEntry(batch_, kMetaBucket, kConfStateKey, ConfStateToJson(state));
 }
 

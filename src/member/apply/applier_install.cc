@@ -1,5 +1,6 @@
 // The part of Applier that replaces the store with one built from a snapshot. Client connections
 // stay open. Watchers continue on the new store, unless the old store was damaged or had diverged.
+// applier.h states the invariants.
 #include <iterator>
 #include <utility>
 
@@ -31,7 +32,8 @@ bool Applier::Park() {
     //
     // If this store has diverged from the other members, the watchers may have received wrong
     // events. In that case, first cancel the watches with a "compacted" error. That error makes
-    // clients reread the current state instead of resuming.
+    // clients reread the current state instead of resuming. It must come first, because an ended
+    // stream sends no further responses.
     if (c_.shared.repair.store_diverged()) {
       p_.hub.CancelAllAsCompacted(p_.state.store.revision());
     }
@@ -109,6 +111,7 @@ void LogAppliedSnapshot(raft::EntryId last, int64_t revision) {
 
 void Applier::AdoptState(PreparedStore& prepared) {
   const raft::SnapshotMeta& meta = prepared.meta;
+  // The lock keeps Pin() from combining parts of the old and the new state.
   MutexLock lock(pin_mu_);
   // Replace the users and roles before the data, so that old permissions never grant access to
   // new data. Also drop all simple auth tokens. The snapshot skips over Raft entries, and a
@@ -138,6 +141,7 @@ void Applier::Install(PreparedStore& prepared) {
   const bool was_parked = c_.shared.repair.apply_stopped();
   if (!was_parked) {
     // Write the current batch to the old store and send its replies, before that store is replaced.
+    // A parked applier has no batch, and must not answer reads from its faulty store.
     Commit();
   }
   if (c_.shared.fatal.raised()) {
@@ -171,6 +175,7 @@ void Applier::Install(PreparedStore& prepared) {
   last_ = written_ = meta.id();
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
+  // The new store may have a compaction to finish, and that of the old store is void.
   TrackCompaction(c_.clock.Now());
   // etcd skips the entries that change the prefix quotas (member/space/quota_table.h). Let the
   // leader A run etcd, and let it send a snapshot to B. B would lose the quotas that it has
@@ -188,10 +193,14 @@ void Applier::Install(PreparedStore& prepared) {
   listener_.OnMembersChanged();
   PublishProgress();
   if (was_faulty) {
+    // Discard the compaction hashes of the faulty store, or the new one would seem to differ too.
     listener_.OnFaultyStoreReplaced();
     Unpark();
   }
+  // The snapshot may cover the index of a waiting read, and no further entry need follow.
   SendReplies();
+  // A proposal that the snapshot contains gets no reply. The timer thread sees this count change,
+  // and repeats the proposal of this member's client URLs without waiting for its timeout.
   c_.shared.installs.fetch_add(1, std::memory_order_release);
   c_.shared.timer.Wake();
   LogAppliedSnapshot(last_, p_.state.store.revision());

@@ -1,3 +1,4 @@
+// The names, help texts and buckets are etcd's, so that its dashboards and alerts keep working.
 #include "member/apply/apply_metrics.h"
 
 #include <iterator>
@@ -48,6 +49,7 @@ ApplyMetrics::ApplyMetrics(MetricRegistry& r)
       registry_(r) {
   for (size_t i = 0; i < std::size(kRequestKinds); ++i) {
     const RequestScope scope = kRequestKinds[i].scope;
+    // The common types are exported from the start. The others would mostly add empty histograms.
     if (scope == RequestScope::kKeys || scope == RequestScope::kCluster) {
       AddKind(i);
     }
@@ -70,6 +72,7 @@ void ApplyMetrics::AddKind(size_t kind_slot) {
 }
 
 void ApplyMetrics::Count(const mvcc::Store::Counts& counts) {
+  // This mirrors etcd, which counts by the number of operations and not by the request's type.
   if (counts.total() > 1) {
     txns.Add();
   }

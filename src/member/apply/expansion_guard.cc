@@ -48,14 +48,17 @@ int64_t ExpansionGuard::Of(LeaseId lease) const {
 bool ExpansionGuard::Fits(int64_t bytes) {
   const int64_t unit = c_.options.disk_unit();
   // Reading the free space is a system call, which every small revocation should not have to pay
-  // for. Up to half a unit passes unchecked, and each check below leaves that much space for it.
+  // for. Up to half a unit passes unchecked, and each check below leaves that much space for it. A
+  // retry is always checked, because only the check ends the wait.
   if (!waiting() && unchecked_bytes_ + bytes < unit / 2) {
     unchecked_bytes_ += bytes;
     return true;
   }
   unchecked_bytes_ = 0;
-  // The later entries in the log were promised their space, and so was the current batch. Dividing
-  // by DiskCostOf(1) turns the cost of those entries back into their size.
+  // The later entries in the log were promised their space, and so was the current batch. `logged`
+  // minus `applied` is the worst-case cost of those entries, which includes their place in the WAL.
+  // Dividing by DiskCostOf(1) turns it back into their size, as an estimate of what the store will
+  // add.
   const int64_t needed = bytes + UnwrittenBytesOf(store_) + unit / 2 +
                          (disk_.logged.load() - disk_.applied.load()) / DiskCostOf(1);
   // What the backend holds in memory will take disk space at its next flush.
@@ -67,6 +70,7 @@ bool ExpansionGuard::Fits(int64_t bytes) {
     StopWaiting();
     return true;
   }
+  // The disk plan keeps this much from new entries, which would otherwise take all freed space.
   disk_.apply_wanted.store(needed);
   // Flush first, because that replaces the estimate for the unflushed data by its real size. Ask
   // for the ballast only if it can close the gap. Otherwise it would be spent in vain, and the
@@ -77,6 +81,7 @@ bool ExpansionGuard::Fits(int64_t bytes) {
     disk_.Want(needed);
     disk_.needs_ballast.store(true);
   }
+  // Nothing reports that space has been freed, so the applier polls.
   retry_at_ = c_.clock.Now() + c_.options.heartbeat;
   if (warnings_.Allow(c_.clock.Now())) {
     MS_LOG(kWarn,

@@ -7,8 +7,9 @@
 // full disk of B, but its tombstones do not. B cannot refuse a committed entry. Without the wait,
 // its write would fail, it would exit, and it would meet the same entry after every restart.
 //
-// Invariants  I1 The estimates do not exceed what SpaceGate charges for the same store. So a member
-//                does not wait for a request that it has admitted, unless it has since lost space.
+// Invariants  I1 For puts and deletes, the estimates do not exceed what SpaceGate charges for the
+//                same store during a shortage. So a member does not wait for such a request that it
+//                has admitted, unless it has since lost space. No revocation is charged in advance.
 // Threads     The class runs on the apply thread. It reads the free space only for such requests.
 #pragma once
 

@@ -106,6 +106,8 @@ void StateHash::RecordSample() {
 }
 
 void StateHash::AddStep(raft::EntryId id, const backend::WriteBatch& batch, size_t from) {
+  // The index and the term go first. A sum ignores order, so the same changes at other entries
+  // would otherwise give the same result.
   uint64_t digest = steps_digest_.value_or(Mix(id.index.value(), id.term.value()));
   for (size_t i = from; i < batch.count(); ++i) {
     const backend::WriteBatch::Change change = batch.at(i);
@@ -114,7 +116,9 @@ void StateHash::AddStep(raft::EntryId id, const backend::WriteBatch& batch, size
     if (coverage == Coverage::kNothing) {
       continue;
     }
+    // Without this bit, the grant and the revocation of a lease would have the same hash.
     digest = Mix(digest ^ (change.is_delete ? 1 : 0), change.key);
+    // The common part omits the address in the value log, which differs between healthy members.
     if (is_revision) {
       digest =
           Mix(digest,
@@ -205,6 +209,7 @@ std::optional<HashSummary> DecodeHashSummary(std::string_view bytes) {
   HashSummary out;
   for (uint64_t i = 0; i < count; ++i) {
     const Index index(word());
+    // HashSamples must be sorted, and have one sum for each index.
     if (!out.samples.empty() && index <= out.samples.back().index) {
       return std::nullopt;
     }
@@ -305,6 +310,7 @@ HashVerdict CompareStateHashes(std::span<const HashReport> reports, size_t quoru
   if (table.AllGrewAlike()) {
     return out;
   }
+  // A learner has no vote, so its difference alone must not put the voters in doubt.
   out.kind =
       VotersAgree(reports) ? HashVerdict::Kind::kLearnerDiffers : HashVerdict::Kind::kUndecided;
   std::set<MemberId> wrong;

@@ -51,6 +51,7 @@ Error ChangeAuth(RequestKind kind,
       return users.Enable(batch);
     case RequestKind::kAuthDisable:
       users.Disable(batch);
+      // The old tokens would otherwise be valid again once authentication is enabled again.
       logins.Clear();
       return Error::kOk;
     case RequestKind::kAuthUserAdd: {
@@ -142,6 +143,8 @@ class Execution : private mvcc::LeaseLookup {
       case RequestKind::kAuthRoleRevokePermission:
         return ChangeUsers();
       case RequestKind::kRange:
+        // A change of the prefix quotas is wrapped in a Range request, because etcd skips that. It
+        // would panic at an unknown type of request.
         return IsQuotaRequest(entry_) ? ReplaceQuotas() : Reply();
       case RequestKind::kAuthStatus:
       case RequestKind::kAuthUserGet:
@@ -207,7 +210,8 @@ class Execution : private mvcc::LeaseLookup {
     }
     // If the request has `physical` set, delay its reply until the old revisions are removed. As in
     // etcd, the reply is also delayed if the request fails with kCompacted while an earlier
-    // compaction is still running.
+    // compaction is still running. A client that retries after a timeout would otherwise take the
+    // removal for finished.
     effects_.awaits_removal = request.physical() && s_.store.compacting() &&
                               (error == Error::kOk || error == Error::kCompacted);
     return {.error = error};
@@ -224,6 +228,7 @@ class Execution : private mvcc::LeaseLookup {
   }
 
   Reply RevokeLease(const etcdserverpb::LeaseRevokeRequest& request) {
+    // A revocation deletes the lease's keys, so it needs the permission to write all of them.
     const Operation revoke{.access = Access::kWriteLease, .lease = LeaseId(request.id())};
     if (const Error error = Authorize({&revoke, 1}); error != Error::kOk) {
       return {.error = error};
@@ -243,7 +248,8 @@ class Execution : private mvcc::LeaseLookup {
     for (const etcdserverpb::LeaseCheckpoint& checkpoint : request.checkpoints()) {
       checkpoints.push_back({LeaseId(checkpoint.id()), checkpoint.remaining_ttl()});
     }
-    // etcd stores checkpoints from cluster version 3.6 on. Before that, they are only in memory.
+    // This mirrors etcd, which by default stores checkpoints from cluster version 3.6 on, and
+    // before that keeps them only in memory.
     const bool persist = AtLeast36(s_.cluster.view()->cluster_version);
     s_.lessor.ApplyCheckpoints(checkpoints, persist, now_, batch_, index_);
     // Hints are never stored, and etcd skips them (docs/internals/leases.md).
@@ -274,6 +280,7 @@ class Execution : private mvcc::LeaseLookup {
         result.alarms = s_.alarms.Get(alarm.type);
         break;
       case etcdserverpb::AlarmRequest::ACTIVATE:
+        // As in etcd, this type is never stored. In a GET, it stands for all alarms.
         if (alarm.type == AlarmType::kNone) {
           break;
         }
@@ -302,7 +309,9 @@ class Execution : private mvcc::LeaseLookup {
   }
 
   // Sets the cluster version, and sets etcd's storage version (the version of the database schema)
-  // to the same value. Both change in one Raft entry, so all members always agree on both.
+  // to the same value. Both change in one Raft entry, so all members always agree on both. Mainstay
+  // keeps the storage version for etcd, which checks it when it opens a snapshot or an exported
+  // database.
   Reply SetClusterVersion(const membershippb::ClusterVersionSetRequest& request) {
     const std::string before = s_.cluster.view()->cluster_version;
     const std::string next = ParseServerVersion(request.ver()).value_or(Version{}).Short();
@@ -369,6 +378,7 @@ class Execution : private mvcc::LeaseLookup {
 
 // Returns kCorrupt or kNoSpace if an active alarm forbids the write in `entry`, and otherwise kOk.
 Error ForbiddenBy(const Alarms& alarms, const DecodedEntry& entry) {
+  // The members may hold different data, so any write could widen the difference.
   if (alarms.corrupt()) {
     return Error::kCorrupt;
   }

@@ -1,5 +1,6 @@
 // The replicated state machine. It defines the effect of each type of request on the store. An etcd
-// member produces the same result from the same entries.
+// member produces the same result from the same entries, except that it skips the changes of the
+// prefix quotas and the hints for leases.
 //
 // Invariants  I1 The backend entries that a request writes depend only on its Raft entry and on the
 //                state before it. Otherwise the members would diverge, and so would a member that

@@ -21,7 +21,8 @@ std::optional<mvcc::WriteCause> CauseOfWrite(const DecodedEntry& entry) {
                  : kRangeDelete;
     }
     case RequestKind::kLeaseRevoke:
-      // etcd's entries have no client address, so an expiry looks like a client's revocation.
+      // An entry without a proposer comes from etcd. It has no client address either, so an expiry
+      // looks like a client's revocation.
       if (entry.header.proposer == 0) {
         return kLeaseRevokeOrExpiry;
       }
@@ -44,7 +45,8 @@ std::optional<mvcc::WriteOrigin> OriginOfWrite(const DecodedEntry& entry) {
                            .time_ms = header.wall_time_ns / 1'000'000,
                            .proposer = header.proposer,
                            .client_address = header.client_address};
-  // The entry for an expired lease names the user root, although no user made the request.
+  // The entry for an expired lease names the user root, although no user made the request. An entry
+  // of etcd may be such an expiry, so its user is not recorded either.
   if (*cause != mvcc::WriteCause::kLeaseExpiry &&
       *cause != mvcc::WriteCause::kLeaseRevokeOrExpiry) {
     // Without authentication, the name in the client's certificate is all that identifies it.

@@ -1,5 +1,6 @@
-// Derives the record of the write journal (store/mvcc/write_journal.h) from a Raft entry. Every member
-// derives the same record, also when it replays its WAL.
+// Derives the record of the write journal (store/mvcc/write_journal.h) from a Raft entry. The
+// record says who wrote a revision, when and why. Every member derives the same record, also when
+// it replays its WAL.
 //
 // Threads     OriginOfWrite() is thread-safe.
 #pragma once
