@@ -22,6 +22,7 @@ Pending<Status> Context::RunOnPool(absl::AnyInvocable<Status()> job) const {
   Pending<Status> result(mailbox);
   const auto done = result.callback();
   if (!pool.TrySubmit([run = std::move(job), done]() mutable { done(run()); })) {
+    // The job will never run, and the Round would wait for its result forever.
     done(absl::CancelledError("the worker pool is full"));
   }
   return result;

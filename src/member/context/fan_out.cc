@@ -22,6 +22,7 @@ void FanOut(transport::Peers& peers,
             const transport::Call& call,
             std::chrono::nanoseconds timeout,
             absl::AnyInvocable<void(MemberResponses)> then) {
+  // Without a call, no response would ever run `then`.
   if (members.empty()) {
     return then({});
   }
@@ -40,7 +41,8 @@ void FanOut(transport::Peers& peers,
             }
             all.swap(gather->responses);
           }
-          // Sort the responses, so that no decision depends on their arrival order.
+          // Sort the responses, so that no decision depends on their arrival order. `then` runs
+          // outside the lock, because it is arbitrary code of the caller.
           std::ranges::sort(all, {}, &MemberResponse::member);
           gather->then(std::move(all));
         });

@@ -63,7 +63,7 @@ class Mailbox {
  private:
   using Queue = BoundedQueue<absl::AnyInvocable<void()>>;
   Waker& timer_;
-  Queue queue_{0};
+  Queue queue_{0};  // It has no limit, because a dropped result would leave a Round waiting.
 };
 
 // The future result of one operation. A Round can await it once.
@@ -115,6 +115,7 @@ class [[nodiscard]] Round {
       return Round(std::coroutine_handle<promise_type>::from_promise(*this));
     }
     std::suspend_never initial_suspend() noexcept { return {}; }
+    // The finished coroutine stays alive, because running() and ~Round() still use its handle.
     std::suspend_always final_suspend() noexcept { return {}; }
     void return_void() {}
     void unhandled_exception() { std::terminate(); }

@@ -28,6 +28,8 @@ bool HasSimilarOrLowerLimit(const CompactionReadings& r, const SpaceLimits& its)
   const int64_t its_disk_limit = std::min(its.disk_limit, r.quorum_disk_limit);
   const bool by_quota = PercentOf(its.quota_bytes, kSimilarLimitPercent) <= r.fill.limit;
   const bool by_disk = PercentOf(its_disk_limit, kSimilarDiskPercent) <= r.fill.limit;
+  // An equal index budget matters only if memory is what fills this member. Otherwise it says
+  // nothing about when the other one is full.
   const bool by_memory = r.fill.limiter == Limiter::kMemory &&
                          PercentOf(its.index_budget, kSimilarLimitPercent) <= r.fill.index_budget;
   return by_quota || by_disk || by_memory;
@@ -51,6 +53,8 @@ std::string ObjectionTo(const CompactionReadings& r) {
     } else if (const SpaceLimits& its = latest.report->space; !its.objection.empty()) {
       return "member " + name + " " + its.objection;
     } else if (voter) {
+      // A learner can object, but does not count here. Small learners could otherwise outvote the
+      // voters.
       ++voters;
       as_small += HasSimilarOrLowerLimit(r, its) ? 1 : 0;
     }
@@ -100,6 +104,8 @@ StatusOr<CompactionPlan> PlanForOrdinaryWrites(const CompactionInput& input, Fin
   MS_PLANT(kCompactTooMuch, bytes_to_free *= 3);
   MS_ASSIGN_OR_RETURN(const Compaction found, find(bytes_to_free, input.revision_max));
   // The retention may protect most of the history. Deleting the rest must still be worth it (I2).
+  // It must free what is needed or at least 1% of the limit, and must leave some space free.
+  // Otherwise watchers would lose history again and again while the writes still fail.
   const bool is_negligible = found.bytes < std::min(bytes_to_free, PercentOf(fill.limit, 1));
   const bool stays_full = fill.free() + found.bytes <= 0;
   if (is_negligible || stays_full) {
@@ -127,6 +133,8 @@ CompactionPolicy DecideCompactionPolicy(std::deque<RevisionSample>& samples,
     samples.pop_front();
   }
   const bool old_enough = samples.front().time <= retained_from;
+  // A store that was not almost full at startup is being filled right now. Its margins stay on, so
+  // that the flood waits and does not take the space of its neighbors.
   policy.starting = !old_enough && samples.front().almost_full;
   policy.revision_max = old_enough ? samples.front().revision : 0;
   return policy;

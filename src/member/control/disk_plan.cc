@@ -15,7 +15,8 @@ namespace {
 
 // These sizes are in units. Larger ones would leave more slack on a full disk, but would take more
 // from the disk limit of a small volume.
-// What ordinary puts must leave for deletes, compactions and lease renewals (I1).
+//
+// What ordinary puts must leave for deletes, compactions and the renewals of protected keys (I1).
 constexpr int64_t kKeptFromPutsUnits = 4;
 // The WAL needs at least two short segments, because it can delete only one that it has left.
 constexpr int64_t kWalUnitsMin = 8;
@@ -61,7 +62,8 @@ Needs NeedsOf(DiskHistory& history, const DiskReadings& r) {
   // Compression gives no credit. A snapshot, a restore and a garbage collection compress the values
   // anew and in other blocks, and a client can choose values that then do not compress at all.
   needs.values = r.version_bytes;
-  // A compaction lists each key once more.
+  // Deleting all keys writes their tombstones. The compaction that frees them then lists each key
+  // once more, in the backend's removal entries.
   needs.tombstones =
       TombstoneBytes(r.keys, r.key_bytes) + KeyCopyBytes(r.index_keys, r.index_key_bytes);
   // RocksDB and the index checkpoint hold each key once, so each needs at most the logical size.
@@ -103,6 +105,8 @@ int64_t GrowthMax(const DiskReadings& r, const Needs& needs, int64_t capacity) {
       DiskCostOf(static_cast<uint64_t>(std::min(r.max_request_bytes, r.wal_segment_bytes / 4)));
   int64_t values = capacity - (kBallastUnits + kKeptFromPutsUnits + kWorkingUnits) * r.unit -
                    request - needs.metadata - needs.tombstones;
+  // The cap keeps a large disk from losing an eighth of its limit. If the reserve takes more, the
+  // budgets still protect the disk.
   values -= std::min(values / kValuesToReserveRatio, r.wal_segment_bytes);
   values -= std::min(values / 2, CopyBytes(r, values));  // A copy is no larger than its original.
   return values - needs.values;
@@ -124,6 +128,9 @@ int64_t SetBudgets(DiskPlan& plan, const DiskReadings& r, const Needs& needs) {
   // reach the store, so they stay charged against the new budgets.
   const int64_t written = r.applied + r.expanded;
   plan.budget = written + free;
+  // Large entries leave the applier its space, or it could never continue. They also leave a last
+  // unit, because a disk without a free byte would fail the writes that no budget covers, such as
+  // that of a Raft vote.
   plan.entry_budget =
       written + (protects_copy ? std::min(free, beside_copy) : free) - r.apply_wanted - r.unit;
   plan.put_budget = written + spare;
@@ -132,6 +139,7 @@ int64_t SetBudgets(DiskPlan& plan, const DiskReadings& r, const Needs& needs) {
   MS_CHECK(plan.put_budget < plan.entry_budget + r.apply_wanted && plan.entry_budget < plan.budget);
   // The minimum keeps a full disk from being measured after every entry.
   plan.measure_at = r.applied + std::max(kWalUnitsMin * r.unit, spare / kSpareToMeasurementRatio);
+  // Deletes are now using their last space, so the member's own survival comes first.
   plan.critical = free < kKeptFromPutsUnits * r.unit;
   return spare;
 }
@@ -148,9 +156,11 @@ void LimitWal(DiskPlan& plan, const DiskReadings& r, int64_t spare) {
   }
   const bool is_short =
       spare < (plan.short_of_space() ? kShortageEndUnits : kShortageBeginUnits) * r.unit;
+  // The space for the shortest WAL comes first. Followers get half of the rest.
   plan.catch_up_bytes_max =
       is_short ? std::max<int64_t>(spare - kWalUnitsMin * r.unit, 0) / 2 : kUnlimitedDisk;
-  // The spare space shrinks as the WAL grows, so this WAL stops at half of what was spare.
+  // The spare space shrinks as the WAL grows, so this WAL stops at half of what was spare. A
+  // shortage keeps none of it, because the absent follower can still get a snapshot.
   plan.awaited_bytes_max = is_short ? 0 : std::min(kAwaitedWalToStoreRatio * r.store_bytes, spare);
   plan.has_old_wal = r.files.wal_segments > 1;
 }
@@ -158,6 +168,7 @@ void LimitWal(DiskPlan& plan, const DiskReadings& r, int64_t spare) {
 // Sets the limits, and returns how much the store can grow until it reaches the disk limit.
 // DiskHistory explains why the limits follow a loss of capacity at different speeds.
 int64_t SetLimits(DiskPlan& plan, DiskHistory& history, const DiskReadings& r, const Needs& needs) {
+  // A put is of use only if the space for deletes and for the shortest WAL remains beside it.
   const int64_t kept = (kKeptFromPutsUnits + kWalUnitsMin) * r.unit;
   const int64_t capacity = history.capacity.Add(r.capacity, r.time);
   // A separate WAL disk does not limit the store's size, unless it is too small for any put.
@@ -177,6 +188,8 @@ int64_t SetLimits(DiskPlan& plan, DiskHistory& history, const DiskReadings& r, c
   plan.put_cost_max =
       std::min(wal_spare, capacity - kBallastUnits * r.unit - stored - needs.metadata -
                               needs.tombstones - needs.copy - kept);
+  // This uses the capacity of the last second or two, so that a full leader hands over soon. A
+  // member whose applier waits for space could answer no write as the leader either.
   plan.exhausted = std::min(GrowthMax(r, needs, capacity), wal_spare) <= 0 || r.apply_wanted > 0;
   return growth;
 }
@@ -193,7 +206,8 @@ void PlanCollection(DiskPlan& plan, const DiskReadings& r, const Needs& needs, i
 }
 
 // Refills the ballast only from space that nothing else needs. It would otherwise take back the
-// space that it has just given to a delete, to a collection or to the applier.
+// space that it has just given to a delete, to a collection or to the applier. The working space
+// must remain too, or the next writes would ask for the ballast again.
 void PlanBallast(DiskPlan& plan, const DiskReadings& r, const Needs& needs) {
   const auto may_refill = [&r](int64_t size, int64_t available) {
     const int64_t missing = kBallastUnits * r.unit - size;
@@ -209,7 +223,8 @@ void PlanBallast(DiskPlan& plan, const DiskReadings& r, const Needs& needs) {
 enum class SilentVoter : uint8_t { kAbsent, kUnlimited };
 
 // Returns the highest `amount` that enough other voters have to form a quorum with this member, or
-// kNoLimit if there are too few.
+// kNoLimit if there are too few. Nothing commits then anyway, and kNoSpace would name the wrong
+// cause.
 int64_t QuorumAmount(const Readings& r, int64_t SpaceLimits::* amount, SilentVoter silent) {
   std::vector<int64_t> amounts{kNoLimit};  // This member's own amount is checked separately.
   for (const PeerReading& peer : r.peers) {
@@ -274,7 +289,8 @@ DiskVerdict JudgeDisks(const Readings& r) {
       .quorum_disk_limit = QuorumAmount(r, &SpaceLimits::disk_limit, SilentVoter::kUnlimited),
       .quorum_index_budget = QuorumAmount(r, &SpaceLimits::index_budget, SilentVoter::kUnlimited)};
   for (const PeerReading& peer : r.peers) {
-    // A follower that is stuck must not make the leader's disk fill up too.
+    // A follower that is stuck must not make the leader's disk fill up too. Without a shortage, the
+    // WAL is not deleted early, so the followers need no such protection.
     const bool makes_progress = peer.recently_active && peer.match_still < wait_max;
     if (r.disk_short && makes_progress) {
       verdict.followers_index = std::min(verdict.followers_index, peer.match);

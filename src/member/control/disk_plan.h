@@ -81,7 +81,10 @@ struct DiskReadings {
   bool one_disk = true;  // True if the WAL and the store share their space.
 
   MonoTime time{0};
-  // ---- See the fields of DiskState that have the same names.
+  // ---- Copies of the fields of DiskState. `applied` is the cost of all applied entries, and
+  // `expanded` is what they wrote beyond their cost, such as the tombstones of a range delete.
+  // `wanted` is the highest cost of a write that waits for space. `apply_wanted` is the free space
+  // that the applier waits for, or 0. `collecting` is true during a garbage collection.
   int64_t applied = 0, expanded = 0, wanted = 0, apply_wanted = 0;
   bool collecting = false;
 

@@ -52,6 +52,7 @@ Fill FillOf(int64_t bytes, const StoreSizes& sizes, const SpaceLimits& limits) {
   if (!fill.counts_leftover() && leftover > 0) {
     fill.bytes -= leftover;
     fill.limit -= leftover;
+    // The leftover is history too, but freeing it gains nothing if it does not count.
     fill.history_bytes_max = sizes.history_bytes - leftover;
   }
   return fill;

@@ -17,7 +17,7 @@ namespace {
 constexpr int kDelayPeriod = 3;
 // Loss is remembered for long, because a link between two followers carries too few packets to show
 // it all the time. If all links lost packets, the followers would otherwise seem better than the
-// leader, whoever leads.
+// leader, whoever leads. A longer memory would rule out a healed member as a successor for longer.
 constexpr int kLossMemory = 120;
 // A PathStatus reflects a late message for up to this long, so congestion is excused for as long.
 constexpr int kPathMemory = 6;
@@ -41,6 +41,7 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
   std::vector<Span> round_trips(1);  // The round trip to this member is 0.
   bool any_lossy = false, any_unsteady = false;
   for (const PeerReading& peer : r.peers) {
+    // No commit waits for a learner, so its link says nothing about leading.
     if (!peer.voter) {
       continue;
     }
@@ -54,6 +55,7 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
       history.lossy_at[peer.id] = r.time;
       any_lossy = true;
     } else if (connected && !relayed) {
+      // A relayed voter does not count, because a relay means that its direct link is broken.
       ++not_lossy;
       if (trusts_delays && path.unsteady) {
         any_unsteady = true;
@@ -71,6 +73,8 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& r) {
   }
   const size_t quorum = r.quorum();
   rating.quorum_without_leader = without_leader >= quorum;
+  // If every link is lossy, even those to learners, this member's own network is the likely cause.
+  // The health check then reacts sooner. `any_lossy` excludes a lone member, and congestion (I2).
   rating.all_lossy = any_lossy && std::ranges::all_of(r.peers, [](const PeerReading& peer) {
                        return peer.path.lossy;
                      });
@@ -111,6 +115,9 @@ Fitness RateFitness(FitnessHistory& history,
   // Waits that are too short to be stalls count too. From them, a stalled leader learns that its
   // followers struggle with the same work, and that a handover would not help.
   history.delay = std::max({history.delay, stall, r.tick_delay, r.sync_wait, r.apply_wait});
+  // `rejecting_for` is set while entries do not fit the disk. As the leader, a member without space
+  // would stop the writes of the whole cluster. One under repair may lack entries or a usable
+  // store.
   const bool out_of_space = r.disk_exhausted || r.rejecting_for.has_value();
   // Stalled replication does not make a member unfit, because the leader may be its cause.
   return {.unfit = stall > Span(0) || out_of_space || r.under_repair,

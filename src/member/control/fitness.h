@@ -33,7 +33,9 @@ struct LinkRating {
   bool all_lossy = false;        // The member has peers, and every link to them is lossy.
   bool quorum_lossy = false;     // It has a lossy link, and no quorum of direct links without it.
   bool quorum_unsteady = false;  // The same, for links that are lossy or unsteady.
-  // See the fields of Fitness that have the same names.
+  // See the fields of Fitness that have the same names. `relayed` is true if some voter is reached
+  // only through a relay. `dials_all` is true if this member has opened a connection to every voter
+  // that it hears, which a leader needs in order to send snapshots.
   bool clean_quorum = false, relayed = false, quorum_without_leader = false, dials_all = true;
   std::optional<Span> round_trip{};
 };
@@ -56,7 +58,8 @@ LinkRating RateLinks(FitnessHistory& history, const Readings& readings);
 
 // Returns for how long the WAL has been stalled, or 0.
 Span WalStall(const Readings& readings, const HealthVerdict& health);
-// Returns for how long the applier or the watches have been stalled, or 0.
+// Returns for how long the applier or the watches have been stalled, or 0. The watches stand for
+// all reads from the store's disk.
 Span ApplyStall(const HealthVerdict& health);
 
 // Returns the member's fitness at one tick, except for `recently_faulty`. Updates `history`.
