@@ -2,6 +2,7 @@
 #include "member/control/health.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/common/check.h"
 
@@ -34,18 +35,26 @@ Span StallIfAtLeast(Span threshold, Span wait) {
 }
 
 // Counts the lasting stalls, and returns true during a probation. `lasting` is true if a lasting
-// stall is going on. The first one causes no probation, because a single stall is no pattern.
-bool OnProbation(HealthHistory& history, const Readings& r, bool lasting) {
+// stall is going on, and `is_local` if a stage that uses the disk is stalled. The first one causes
+// no probation, because a single stall is no pattern.
+bool OnProbation(HealthHistory& history, const Readings& r, bool lasting, bool is_local) {
   if (history.lasting_stall_at < r.time - kStallMemory * r.election_timeout) {
-    history.lasting_stalls = 0;
+    history.local_stalls = history.replication_stalls = 0;
   }
   if (lasting) {
     // One stall lasts for many ticks. Counting each of them would make it its own recurrence.
     const bool continues = history.lasting_stall_at == r.time - r.heartbeat;
-    history.lasting_stalls += continues ? 0 : 1;
+    (is_local ? history.local_stalls : history.replication_stalls) += continues ? 0 : 1;
     history.lasting_stall_at = r.time;
   }
-  const int probation = std::min((history.lasting_stalls - 1) * kProbationStep, kProbationMax);
+  // I4: Suppose that A, B and C lose their quorum twice. If that counted, all three would go on
+  // refusing clients after they have recovered. An outage of the cluster ends with an election,
+  // whereas the leader stays in its term while only this member's links fail.
+  if (std::exchange(history.term, r.term) != r.term) {
+    history.replication_stalls = 0;
+  }
+  const int recurrences = history.local_stalls + history.replication_stalls - 1;
+  const int probation = std::min(recurrences * kProbationStep, kProbationMax);
   return history.lasting_stall_at > r.time - probation * r.election_timeout;
 }
 
@@ -72,15 +81,16 @@ HealthVerdict JudgeHealth(HealthHistory& history, const Readings& r, bool all_li
                     StallIfAtLeast(timeout, r.watches_idle)};
   // Stalled replication does not count. A restart cannot cure it, and a cluster that has lost its
   // quorum would keep restarting its remaining members.
-  verdict.hung =
-      std::max({r.wal_idle, applier, r.watches_idle}) >= kHungRequestTimeouts * r.request_timeout;
+  const Span local = std::max({r.wal_idle, applier, r.watches_idle});
+  verdict.hung = local >= kHungRequestTimeouts * r.request_timeout;
   const Span longest = std::ranges::max(verdict.stalls);
   // Having no leader is normal at startup, and says nothing about stalls to come. Without the two
   // tests of `seen_leader`, a slow start would make the member wary and count toward a probation.
   if (longest > Span(0) && r.seen_leader) {
     history.wary_until = r.time + kWaryFor * timeout;
   }
-  const bool on_probation = OnProbation(history, r, longest >= r.lasting_stall && r.seen_leader);
+  const bool lasting = longest >= r.lasting_stall && r.seen_leader;
+  const bool on_probation = OnProbation(history, r, lasting, /*is_local=*/local >= timeout);
   // This delay is too short to count as a stall, and healthy members see it under load. It is a
   // warning only shortly after a stall, or while all links lose packets, because it is then
   // probably the start of a stall.

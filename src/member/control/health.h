@@ -14,6 +14,7 @@
 //                all become unready together. Only a member whose links all lose packets may be
 //                degraded by them, because its own network is then the likely cause.
 //             I3 A member that is degraded or blocked has a stalled stage to name to the operator.
+//             I4 An outage of the whole cluster keeps no client away after it has ended.
 // Sources     docs/internals/health.md, and decision D153.
 #pragma once
 
@@ -50,8 +51,10 @@ struct HealthVerdict {
 
 // What JudgeHealth() remembers of earlier stalls. The times are values of Readings::time.
 struct HealthHistory {
-  Span wary_until{0};                   // Until then, even a short delay makes the member suspect.
-  int lasting_stalls = 0;               // The number of recent lasting stalls.
+  Span wary_until{0};    // Until then, even a short delay makes the member suspect.
+  int local_stalls = 0;  // The number of recent lasting stalls of the stages that use the disk.
+  int replication_stalls = 0;  // The number of other recent lasting stalls in `term`.
+  Term term{};
   Span lasting_stall_at = Span::min();  // The last tick of the last lasting stall.
 };
 

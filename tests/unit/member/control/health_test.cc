@@ -86,5 +86,25 @@ TEST_F(HealthHistoryTest, OnlyARecurringStallLeadsToProbation) {
   EXPECT_EQ(After(100ms), kHealthy);
 }
 
+TEST_F(HealthHistoryTest, OutagesThatEndWithAnElectionLeadToNoProbation) {
+  for (int outage = 0; outage < 3; ++outage) {
+    r_.leader_silence = r_.lasting_stall;
+    EXPECT_EQ(After(1s), kBlocked);
+    r_.leader_silence = {};
+    r_.term = r_.term.Next();
+    EXPECT_EQ(After(100ms), kHealthy);
+  }
+}
+
+TEST_F(HealthHistoryTest, ARecurringStallOfTheDiskLeadsToProbationDespiteElections) {
+  for (const Condition afterward : {kHealthy, kSuspect}) {
+    r_.wal_idle = r_.lasting_stall;
+    EXPECT_EQ(After(1s), kBlocked);
+    r_.wal_idle = {};
+    r_.term = r_.term.Next();
+    EXPECT_EQ(After(1s), afterward);
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::member
