@@ -35,23 +35,21 @@ Sequence RunDowngrade(const membership::Cluster& cluster,
                       Responder responder) {
   using enum Server::DowngradeAction;
   Step step;
-  Error error = Error::kOk;
+  const std::optional<Version> target = ParseDowngradeTarget(version);
+  if (action != kCancel && !target) {
+    co_return responder.Send(Error::kWrongDowngradeVersionFormat);
+  }
+  // A lagging member could otherwise check against an old version, or miss a running downgrade.
+  consensus.ReadBarrier(step.responder());
+  Error error = (co_await step).error;
   membershippb::DowngradeInfoSetRequest request;
   if (action != kCancel) {
-    const std::optional<Version> target = ParseDowngradeTarget(version);
-    if (!target) {
-      co_return responder.Send(Error::kWrongDowngradeVersionFormat);
-    }
-    // A lagging member could otherwise check against an old version, or miss a running downgrade.
-    consensus.ReadBarrier(step.responder());
-    error = (co_await step).error;
     error = error == Error::kOk ? CheckDowngrade(*cluster.view(), *target) : error;
     request.set_enabled(true);
     request.set_ver(target->Full());
   }
-  // As in etcd, canceling without a downgrade is logged, but succeeds. Unlike in etcd, no read
-  // barrier precedes this test, so a lagging member can miss a downgrade that has just begun.
-  if (action == kCancel && !cluster.view()->downgrade.enabled) {
+  // As in etcd, canceling without a downgrade is logged, but succeeds.
+  if (action == kCancel && error == Error::kOk && !cluster.view()->downgrade.enabled) {
     MS_LOG(kWarn, "failed to cancel downgrade").Error(ErrorText(Error::kNoInflightDowngrade));
   } else if (action != kValidate && error == Error::kOk) {
     // Term(0) ties the proposal to no leader's term, so a follower may forward it.

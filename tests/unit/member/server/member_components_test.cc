@@ -196,6 +196,13 @@ TEST_F(MemberComponentsTest, DowngradeIsProposedOnlyToThePreviousVersion) {
   EXPECT_EQ(std::get<DowngradeResult>(reply_.value().body).version, "3.7");
 }
 
+TEST_F(MemberComponentsTest, CancelingADowngradeWaitsUntilThisMemberIsCurrent) {
+  RunDowngrade(cluster_, raft_, Server::DowngradeAction::kCancel, "", Client());
+  EXPECT_FALSE(reply_.has_value());
+  EXPECT_EQ(raft_.Complete(), "barrier");
+  EXPECT_EQ(Outcome(), Error::kOk);
+}
+
 TEST_F(MemberComponentsTest, StopFailsJobsThatHaveNotStarted) {
   StoreJobs jobs(context_, stores_, *store_);
   jobs.HashKv(99, Client());
