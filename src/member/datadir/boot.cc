@@ -452,6 +452,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   const bool restored_alone = out.lineage.unused && out.cluster->view()->members.size() == 1;
   if (options.force_new_cluster && !out.dir.is_new && !restored_alone) {
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
+    MS_RETURN_IF_ERROR(CheckNotRemoved(*out.cluster->view(), log));
     MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <span>
 #include <utility>
 
 #include "base/common/check.h"
@@ -37,7 +38,7 @@ enum class VotingStatus : uint8_t { kVoter, kLearner, kRemoved };
 // `members`. The store has not applied these entries yet. A member that only they add would
 // otherwise survive --force-new-cluster, and the new cluster would need its vote.
 StatusOr<std::map<MemberId, VotingStatus>> StatusesAfter(const membership::View& members,
-                                                         const std::vector<raft::Entry>& entries) {
+                                                         std::span<const raft::Entry> entries) {
   std::map<MemberId, VotingStatus> out;
   for (const auto& [id, member] : members.members) {
     out[id] = member.is_learner ? VotingStatus::kLearner : VotingStatus::kVoter;
@@ -53,7 +54,9 @@ StatusOr<std::map<MemberId, VotingStatus>> StatusesAfter(const membership::View&
     if (change.type == raft::ConfChangeType::kRemoveNode) {
       out[change.node_id] = VotingStatus::kRemoved;
     } else if (change.type == raft::ConfChangeType::kAddNode) {
-      out[change.node_id] = VotingStatus::kVoter;
+      // A promotion can follow the removal of its learner in the log. It is then refused.
+      VotingStatus& status = out.try_emplace(change.node_id, VotingStatus::kVoter).first->second;
+      status = status == VotingStatus::kRemoved ? status : VotingStatus::kVoter;
     } else if (change.type == raft::ConfChangeType::kAddLearnerNode) {
       // Adding a learner fails if the member exists or was removed, so it changes no known member.
       out.try_emplace(change.node_id, VotingStatus::kLearner);
@@ -137,6 +140,24 @@ Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries) {
   return absl::OkStatus();
 }
 
+// A committed removal is final. A removed ID cannot be added again, and the member has missed all
+// writes since.
+Status CheckNotRemoved(const membership::View& members, const RecoveredLog& log) {
+  const auto is_committed = [&log](const raft::Entry& entry) {
+    return entry.index <= log.hard_state.commit;
+  };
+  const auto uncommitted = std::ranges::partition_point(log.entries, is_committed);
+  MS_ASSIGN_OR_RETURN(const auto statuses,
+                      StatusesAfter(members, std::span(log.entries.begin(), uncommitted)));
+  const auto self = statuses.find(log.identity.member);
+  if (self != statuses.end() && self->second == VotingStatus::kRemoved) {
+    return FailedPrecondition(
+        "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
+        "instead");
+  }
+  return absl::OkStatus();
+}
+
 Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log) {
   // Committing the whole log has one exception. Suppose that the log of A holds an uncommitted
   // removal of A, and the operator forces A. That removal would leave the new cluster without a
@@ -157,13 +178,7 @@ Status WriteLastMember(const membership::View& members, const Options& options, 
   const Index last = log.entries.empty() ? log.compacted.index : log.entries.back().index;
   MS_ASSIGN_OR_RETURN(const auto statuses, StatusesAfter(members, log.entries));
   const auto self = statuses.find(log.identity.member);
-  // A committed removal is final. A removed ID cannot be added again, and the member has missed all
-  // writes since.
-  if (self != statuses.end() && self->second == VotingStatus::kRemoved) {
-    return FailedPrecondition(
-        "this member was removed from its cluster and cannot begin a new one; restore a snapshot "
-        "instead");
-  }
+  MS_CHECK(self == statuses.end() || self->second != VotingStatus::kRemoved);
   // Increment the term before writing the new entries. The other members may still be running, and
   // may have different entries at the same indexes in the current term. Raft requires entries with
   // the same index and term to be identical. The vote keeps this member from helping another one to

@@ -39,10 +39,14 @@ std::vector<raft::Entry> FirstEntries(std::vector<membership::Member> initial_me
 // Appends the result of FirstEntries() to the WAL as committed entries, and syncs.
 Status WriteFirstEntries(RecoveredLog& log, std::vector<raft::Entry> entries);
 
+// Returns FailedPrecondition if the store's membership `members` or a committed entry of `log` has
+// removed this member.
+Status CheckNotRemoved(const membership::View& members, const RecoveredLog& log);
 // Implements --force-new-cluster. Commits all entries of `log`, because the old leader may have
 // committed them and replied to their clients without this member learning of it. Then appends
 // committed configuration changes that remove all other members and make this member a voter.
 // `members` is the membership in the store.
+// REQUIRES: CheckNotRemoved() has passed.
 Status WriteLastMember(const membership::View& members, const Options& options, RecoveredLog& log);
 
 // Returns the members that --force-new-cluster removed. It finds them by scanning `entries`, up to

@@ -209,6 +209,7 @@ TEST_F(BootTest, RemovedMemberCannotForceItsWayBack) {
   Stop();
   AppendConf(raft::ConfChangeType::kAddNode, 2, MemberJson(2));
   AppendConf(raft::ConfChangeType::kRemoveNode, self.value(), "");
+  AppendConf(raft::ConfChangeType::kAddNode, self.value(), MemberJson(self.value()));  // Refused.
   CommitAll();
   options_.force_new_cluster = true;
   const Status opened = Open();
