@@ -122,6 +122,19 @@ class DataTest(TestCase):
         lease = restored.call('lease/timetolive', {'ID': 7, 'keys': True})
         self.assertEqual(lease['keys'], [encode('leased')])
 
+    def test_old_backups_keep_the_writes_after_the_removal_of_a_member_with_an_alarm(self):
+        cluster = self.backup_cluster(1, OLD)
+        (member,) = cluster.members
+        old_ctl(member, 'backup', 'now')
+        added = {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
+        learner = member.call('cluster/member/add', added)['member']['ID']
+        alarm = {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'}
+        member.call('maintenance/alarm', alarm)
+        member.call('cluster/member/remove', {'ID': learner})
+        last = cluster.save(member, {'after the removal': 'v'})
+        member.kill()
+        self.assertEqual(cluster.restored_state('--at', 'latest'), last, STATE_DIFFERS)
+
     def test_backups_continue_through_an_upgrade(self):
         cluster = self.backup_cluster(3, OLD)
         states = [cluster.wait_until_archived(cluster.members[0])]

@@ -102,7 +102,16 @@ class StoreReplay : public Replay {
       // `effects` must go out of scope before Commit(), because it may hold a read view that would
       // delay a compaction.
       member::ApplyEffects effects;
-      state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects);
+      const auto apply = [&] {
+        return state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects).error;
+      };
+      // In Mainstay 0.4.0, the removal of a member ended its alarms. A Mainstay member proposes no
+      // write that an alarm forbids, so such a write shows that 0.4.0 has archived this log.
+      const Error error = apply();
+      const bool is_forbidden = error == Error::kNoSpace || error == Error::kCorrupt;
+      if (is_forbidden && decoded.header.proposer != 0 && DisarmRemovedMembers()) {
+        apply();
+      }
     }
     return batch_.bytes() < kReplayBatchBytes ? absl::OkStatus() : Commit();
   }
@@ -118,8 +127,18 @@ class StoreReplay : public Replay {
   }
 
  private:
-  // Applies a membership change. A restore discards the member list, but the change still matters,
-  // because removing a member also clears that member's alarms.
+  // Disarms the alarms of all removed members. Returns false if there are none.
+  bool DisarmRemovedMembers() {
+    const std::shared_ptr<const membership::View> view = cluster_->view();
+    bool any = false;
+    for (const member::AlarmMember& alarm : alarms_.Get(member::AlarmType::kNone)) {
+      any |= view->removed.contains(alarm.member) && alarms_.Deactivate(alarm, batch_);
+    }
+    return any;
+  }
+
+  // Applies a membership change. A restore discards the member list, but DisarmRemovedMembers() and
+  // the callers of members() need it.
   Status ChangeMembers(const raft::Entry& entry) {
     MS_ASSIGN_OR_RETURN(const raft::ConfChange effect, raft::DecodeChangeOf(entry));
     const StatusOr<raft::ConfState> next = raft::ChangeConfState(conf_state_, effect);
@@ -129,9 +148,6 @@ class StoreReplay : public Replay {
       return absl::OkStatus();  // Skip an invalid change, as the original cluster did.
     }
     cluster_->Apply(change, batch_);
-    if (change.type == membership::ChangeType::kRemoveNode) {
-      alarms_.DropMember(change.id, batch_);
-    }
     conf_state_ = *next;
     backend::PutBucketEntry(batch_, member::kMetaBucket, member::kConfStateKey,
                             member::ConfStateToJson(conf_state_));

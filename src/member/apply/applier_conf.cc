@@ -93,13 +93,9 @@ bool Applier::FinishConf() {
 }
 
 void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state) {
+  // The alarms of a removed member stay until they are disarmed, as in etcd. If they ended here, this
+  // member would apply the next put, and the etcd members of a mixed cluster would refuse it.
   p_.state.cluster.Apply(wait.change, batch_);
-  if (wait.change.type == membership::ChangeType::kRemoveNode) {
-    // The alarms of a member that is gone would otherwise keep blocking the writes of the others.
-    // etcd differs here, and keeps them until they are disarmed. In a mixed cluster, its members
-    // therefore go on refusing the writes that this member applies.
-    p_.state.alarms.DropMember(wait.change.id, batch_);
-  }
   const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
   const membership::Member* member = view->Find(wait.change.id);
   MS_LOG(kInfo, wait.change.type == membership::ChangeType::kRemoveNode ? "removed member"

@@ -93,14 +93,6 @@ bool Alarms::Deactivate(AlarmMember alarm, backend::WriteBatch& batch) {
   return true;
 }
 
-void Alarms::DropMember(MemberId member, backend::WriteBatch& batch) {
-  for (const AlarmMember& alarm : Get(AlarmType::kNone)) {
-    if (alarm.member == member) {
-      Deactivate(alarm, batch);
-    }
-  }
-}
-
 std::vector<AlarmMember> Alarms::Get(AlarmType type) const {
   MutexLock lock(mu_);
   std::vector<AlarmMember> out;

@@ -2,8 +2,8 @@
 // reject certain writes, as in etcd.
 //
 // Role        The applier changes the set. Every other part of the member only reads it.
-// Threads     Load(), Clear(), Activate(), Deactivate() and DropMember() run on the apply thread or
-//             during startup. The const methods are thread-safe.
+// Threads     Load(), Clear(), Activate() and Deactivate() run on the apply thread or during
+//             startup. The const methods are thread-safe.
 // Sources     The alarms are stored in etcd's bucket "alarm". Each key is an encoded
 //             etcdserverpb.AlarmMember, and each value is empty.
 #pragma once
@@ -42,9 +42,6 @@ class Alarms {
   bool Activate(AlarmMember alarm, backend::WriteBatch& batch);
   // Clears the alarm and deletes it in `batch`. Returns false if the alarm was not active.
   bool Deactivate(AlarmMember alarm, backend::WriteBatch& batch);
-  // Clears all alarms of a member that was removed from the cluster. They would otherwise keep
-  // blocking writes for a member that no longer exists.
-  void DropMember(MemberId member, backend::WriteBatch& batch);
 
   // Returns the active alarms of `type`, or all alarms for kNone, sorted by member and then by
   // type.

@@ -96,17 +96,20 @@ class OneMemberTest(TestCase):
                 ],
             },
         )
-        # Raise a NOSPACE alarm for a learner, and clear the alarm by removing the learner. A
-        # restore that replays the archived WAL must clear the alarm at the same point. Otherwise
-        # the replay would reject the put of 'c'.
+        # Raise a NOSPACE alarm for a learner, which outlasts that learner. A restore that replays
+        # the archived WAL must disarm it at the same point. Otherwise the replay would reject the
+        # put of 'c'.
         learner = member.call(
             'cluster/member/add', {'peerURLs': ['http://127.0.0.1:1'], 'isLearner': True}
         )['member']['ID']
         member.call(
             'maintenance/alarm', {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'}
         )
-        self.assertNotEqual(member.post('kv/put', {'key': encode('refused')})[0], 200)
         member.call('cluster/member/remove', {'ID': learner})
+        self.assertNotEqual(member.post('kv/put', {'key': encode('refused')})[0], 200)
+        member.call(
+            'maintenance/alarm', {'action': 'DEACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'}
+        )
         member.put({'c': '1'})
         middle = state(member)
         member.enable_auth()

@@ -61,20 +61,6 @@ TEST(AlarmsTest, KeysAreEncodedAlarmMembers) {
   EXPECT_FALSE(loaded.Load("\x08").ok());
 }
 
-TEST(AlarmsTest, AreRemovedWithTheirMember) {
-  MetricRegistry metrics;
-  Alarms alarms(metrics);
-  backend::WriteBatch batch;
-  alarms.Activate({MemberId(5), AlarmType::kNoSpace}, batch);
-  alarms.Activate({MemberId(5), AlarmType::kCorrupt}, batch);
-  alarms.Activate({MemberId(6), AlarmType::kNoSpace}, batch);
-  alarms.DropMember(MemberId(5), batch);
-  EXPECT_EQ(alarms.Get(AlarmType::kNone),
-            (std::vector<AlarmMember>{{MemberId(6), AlarmType::kNoSpace}}));
-  EXPECT_FALSE(alarms.corrupt());
-  EXPECT_TRUE(alarms.no_space());
-}
-
 TEST(LoadAlarmKeysTest, RejectsADamagedKey) {
   const auto store = backend::NewMemoryBackend();
   backend::WriteBatch batch;

@@ -401,7 +401,8 @@ TEST_F(ClusterMembersTest, ListsFollowTheModelThroughAnyOrderOfChanges) {
   EXPECT_GT(gone.size(), 5u);
 }
 
-TEST_F(ClusterMembersTest, AlarmsAreRemovedWithTheirMember) {
+// etcd keeps them too, and all members of a mixed cluster must refuse the same writes.
+TEST_F(ClusterMembersTest, TheAlarmsOfARemovedMemberStayUntilTheyAreDisarmed) {
   StartThreeHealthy();
   const int gone = Follower();
   const std::string raise =
@@ -409,6 +410,10 @@ TEST_F(ClusterMembersTest, AlarmsAreRemovedWithTheirMember) {
   Await(Propose(gone, RequestKind::kAlarm, raise));
   EXPECT_EQ(Put(Leader(), "k", "v").error, Error::kNoSpace);
   ASSERT_EQ(Remove(Leader(), IdOf(gone)).error, Error::kOk);
+  EXPECT_EQ(Put(Leader(), "k", "v").error, Error::kNoSpace);
+  const std::string disarm =
+      AlarmBytes(etcdserverpb::AlarmRequest::DEACTIVATE, IdOf(gone).value(), etcdserverpb::NOSPACE);
+  Await(Propose(Leader(), RequestKind::kAlarm, disarm));
   EXPECT_EQ(Put(Leader(), "k", "v").error, Error::kOk);
   EXPECT_TRUE(At(Leader()).GetStatus().alarms.empty());
 }
