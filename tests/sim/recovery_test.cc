@@ -228,7 +228,7 @@ TEST(RecoveryTest, TheOldHostDoesNotServeAfterAMoveThatItsPeersApplyLate) {
   EXPECT_THAT(exit.ToString(), HasSubstr("has moved to http://moved:2380"));
 }
 
-// An installer adds a voter to a cluster of one, and kills it at some moment of its first start. It
+// An installer adds a voter to a cluster of one, and kills it early in its first start. It
 // then tries again, with the same directory or with a wiped one. The first voter has no quorum
 // without the second, so it could not give the place to another directory.
 TEST(RecoveryTest, ASecondVoterJoinsAfterAFailedFirstAttempt) {
