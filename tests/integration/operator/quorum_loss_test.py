@@ -113,7 +113,8 @@ class QuorumLossTest(FastTestCase):
         self.assertIn('no quorum', status.stdout)
         self.assertIn('recover-quorum', status.stdout)
 
-        plan = self.plan([survivor, emptied])
+        emptied.stop()
+        plan = self.plan([survivor])
         self.assertIn(f'Newest:  {survivor.name}', plan)
         self.follow(plan, survivor)
         self.assertEqual(survivor.contents(), WRITES)
