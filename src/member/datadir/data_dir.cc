@@ -178,29 +178,29 @@ struct FaultyStore {
   // The directory name of the store that is marked as faulty, or empty if there is none.
   std::string name;
   StoreFault fault{};
-  Status disk_error{};  // If not OK, the marker file could not be read.
 
   bool diverged() const { return fault.kind == StoreFault::Kind::kDiverged; }
 };
 // Reads the file store.faulty, which names a store that must not be used. A damaged file is treated
-// as absent. That is safe, because the store's fault will simply be detected again.
-FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
+// as absent, because a member that refused to start could not be repaired. A damaged store is then
+// found again by its checksums, and a diverged one by the next comparison with the peers.
+StatusOr<FaultyStore> ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
   const std::string path = member_dir + kFaultyFile;
   const StatusOr<std::string> content = ReadWholeFile(files, path, kCurrentBytesMax);
   if (absl::IsNotFound(content.status())) {
-    return {};
+    return FaultyStore();
   }
   // A failed read is no proof that the marker is damaged. The caller must not use or delete a store
   // that the marker may name.
   if (IsTransientDiskError(content.status())) {
-    return {.name = "", .disk_error = content.status()};
+    return content.status();
   }
   const size_t space = content.ok() ? content->find(' ') : std::string::npos;
   if (space == std::string::npos || !IsStoreName(content->substr(0, space))) {
     MS_LOG(kWarn, "ignoring a damaged store.faulty file").Str("path", path);
-    return {};
+    return FaultyStore();
   }
-  return {content->substr(0, space), DecodeStoreFault(content->substr(space + 1))};
+  return FaultyStore{content->substr(0, space), DecodeStoreFault(content->substr(space + 1))};
 }
 
 // Deletes all stores except the current store and the store that is marked as faulty. Pass
@@ -209,8 +209,7 @@ FaultyStore ReadFaultyStore(FileSystem& files, const std::string& member_dir) {
 // So is a store for which that cannot be determined.
 Status RemoveUnusedStores(FileSystem& files, const DataDir& dir, bool confirmed) {
   MS_CHECK(dir.lock != nullptr);  // Another process could be building one of the stores.
-  const FaultyStore kept = ReadFaultyStore(files, dir.member);
-  MS_RETURN_IF_ERROR(kept.disk_error);
+  MS_ASSIGN_OR_RETURN(const FaultyStore kept, ReadFaultyStore(files, dir.member));
   MS_ASSIGN_OR_RETURN(const Names names, NamesIn(files, dir.member));
   for (const std::string& name : names) {
     const std::string path = dir.member + "/" + name;
@@ -336,8 +335,7 @@ Status FindStore(FileSystem& files, DataDir* dir) {
     return dir->identity ? absl::OkStatus()
                          : Annotate(absl::StatusCode::kFailedPrecondition, dir->fault);
   }
-  const FaultyStore faulty = ReadFaultyStore(files, dir->member);
-  MS_RETURN_IF_ERROR(faulty.disk_error);
+  MS_ASSIGN_OR_RETURN(const FaultyStore faulty, ReadFaultyStore(files, dir->member));
   if (dir->store == dir->member + "/" + faulty.name) {
     dir->fault = DataLoss(faulty.fault.detail);
     dir->fault_kind = faulty.fault.kind;
@@ -398,6 +396,8 @@ StatusOr<DataDir> SurveyDataDir(FileSystem& files, const Options& options) {
                             [](const std::string& name) { return name.ends_with(".wal"); });
   dir.log_incomplete = HasFile(names, kIncompleteFile);
   // Any one of these files shows that a member has lived here, even if its WAL is gone (I1).
+  // The other files do not count. Some are written before the WAL, such as directory.id, so a crash
+  // in the first start would look like a lost WAL. None of them holds or names any data.
   bool is_ours = any_store;
   for (const char* trace : {kMemberIdFile, kCurrentFile, kMembersFile, wal::kNewestMarkFile}) {
     is_ours = is_ours || HasFile(names, trace);
@@ -507,7 +507,12 @@ Status MarkStoreFaulty(FileSystem& files,
                        const std::string& member_dir,
                        const std::string& store_dir,
                        const StoreFault& fault) {
-  const FaultyStore before = ReadFaultyStore(files, member_dir);
+  const StatusOr<FaultyStore> marked = ReadFaultyStore(files, member_dir);
+  // An unreadable marker may record a divergence, so only another divergence may replace it (I3).
+  if (!marked.ok() && fault.kind != StoreFault::Kind::kDiverged) {
+    return marked.status();
+  }
+  const FaultyStore before = marked.value_or(FaultyStore());
   const std::string name = NameOfStore(store_dir);
   if (before.name == name && before.diverged()) {
     // Keep the marker. With any other fault in it, startup would verify the store's files, find
@@ -526,7 +531,8 @@ Status MarkStoreFaulty(FileSystem& files,
 }
 
 Status UnmarkStoreFaulty(FileSystem& files, const std::string& member_dir) {
-  if (ReadFaultyStore(files, member_dir).diverged()) {
+  MS_ASSIGN_OR_RETURN(const FaultyStore faulty, ReadFaultyStore(files, member_dir));
+  if (faulty.diverged()) {  // I3
     return FailedPrecondition(member_dir + kFaultyFile +
                               " was not removed, because it marks a diverged store");
   }
@@ -538,10 +544,10 @@ StatusOr<uint64_t> ShrinkFaultyStore(FileSystem& files,
                                      const std::string& member_dir,
                                      const std::string& spared_dir,
                                      ShrinkGoal goal) {
-  const std::string name = ReadFaultyStore(files, member_dir).name;
-  const std::string dir = member_dir + "/" + name;
+  MS_ASSIGN_OR_RETURN(const FaultyStore faulty, ReadFaultyStore(files, member_dir));
+  const std::string dir = member_dir + "/" + faulty.name;
   // The caller spares a faulty store that the member still uses, whose reads would otherwise fail.
-  if (name.empty() || dir == spared_dir) {
+  if (faulty.name.empty() || dir == spared_dir) {
     return 0;
   }
   StatusOr<std::vector<FileSize>> segments = files.ListSizes(dir);
@@ -580,7 +586,8 @@ Status RemoveStore(FileSystem& files, const std::string& store_dir) {
 }
 
 std::string StoreRepairAdvice(FileSystem& files, const DataDir& dir) {
-  const std::string faulty = ReadFaultyStore(files, dir.member).name;
+  // This is only advice, so a failed read must not hide the error that it accompanies.
+  const std::string faulty = ReadFaultyStore(files, dir.member).value_or(FaultyStore()).name;
   for (const std::string& name : NamesIn(files, dir.member).value_or(Names())) {
     const std::string path = dir.member + "/" + name;
     // If store.current is lost, another store that was once in use may be the right one.
@@ -626,8 +633,7 @@ Status LoadMembersCopy(FileSystem& files,
 }
 
 StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_dir, Index index) {
-  const FaultyStore faulty = ReadFaultyStore(files, member_dir);
-  MS_RETURN_IF_ERROR(faulty.disk_error);
+  MS_ASSIGN_OR_RETURN(const FaultyStore faulty, ReadFaultyStore(files, member_dir));
   for (unsigned n = 1;; ++n) {
     const std::string name = StoreDirName(index.value(), n);
     std::string path = member_dir + "/" + name;
@@ -635,7 +641,8 @@ StatusOr<std::string> NewStoreDir(FileSystem& files, const std::string& member_d
     // returned directory, so the directory must not belong to an existing store.
     MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, path));
     // The names in store.current and store.faulty are in use even if their directories are missing.
-    // A half-built store would otherwise count as the current one, or a good one as faulty.
+    // A half-built store would otherwise count as the current one, or a good one as faulty. An
+    // unreadable store.current is no error here, because a new store is what replaces that file.
     if (!exists && name != faulty.name && !IsCurrentStore(files, path).value_or(false)) {
       return path;
     }
@@ -649,8 +656,9 @@ Status SetCurrentStore(FileSystem& files,
   const std::string name = NameOfStore(store_dir);
   MS_CHECK_EQ(store_dir, member_dir + "/" + name);
   MS_ASSIGN_OR_RETURN(const bool exists, CheckExists(files, store_dir));
+  MS_ASSIGN_OR_RETURN(const FaultyStore faulty, ReadFaultyStore(files, member_dir));
   // The next startup would find no usable store, and the caller is about to give up the old one.
-  if (!exists || name == ReadFaultyStore(files, member_dir).name) {
+  if (!exists || name == faulty.name) {
     return FailedPrecondition(store_dir + " cannot become the current store, because it is " +
                               (exists ? "marked as faulty" : "missing"));
   }

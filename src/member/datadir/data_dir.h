@@ -26,8 +26,9 @@
 //                unreadable directory would start an empty member, which would look like total data
 //                loss. The first startup creates the WAL before the other traces, so that a crash
 //                in between does not look like a lost WAL.
-//             I2 The current store is never deleted. Each deletion reads store.current again, so a
-//                caller with an outdated idea of the current store cannot destroy it.
+//             I2 The current store is never deleted. Each deletion of a store reads store.current
+//                again, so a caller with an outdated idea of the current store cannot destroy it.
+//                Only a store that is marked as faulty can lose single files (ShrinkFaultyStore()).
 //             I3 A store that has diverged stays marked until it is replaced. Its files are intact,
 //                so startup would otherwise use it again.
 // Errors      FailedPrecondition carries a message for the operator. It is returned for an etcd

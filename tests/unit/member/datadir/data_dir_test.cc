@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "member/datadir/log_salvage.h"
+#include "tests/sim/disk.h"
 #include "tests/support/large_wal.h"
 #include "tests/support/test_dir.h"
 
@@ -219,6 +220,22 @@ TEST_F(DataDirTest, TheMarkerOfADivergedStoreIsNeitherOverwrittenNorRemoved) {
   EXPECT_EQ(MarkStoreFaulty(files_, member, member + "/store", {.detail = "rotten"}), Status());
   EXPECT_TRUE(absl::IsFailedPrecondition(UnmarkStoreFaulty(files_, member)));
   EXPECT_EQ(Message(OpenDataDir(files_, options_).value().fault), "another state");
+}
+
+TEST(FaultyStoreTest, AnUnreadableMarkerIsNeitherOverwrittenNorRemoved) {
+  sim::Disk disk;
+  const std::string member = "/data/member";
+  ASSERT_EQ(disk.MakeDirs(member + "/store"), Status());
+  const StoreFault diverged{StoreFault::Kind::kDiverged, "another state"};
+  ASSERT_EQ(MarkStoreFaulty(disk, member, member + "/store", diverged), Status());
+
+  disk.FailReadsWhile([](const std::string& path) { return path.ends_with("/store.faulty"); });
+  EXPECT_FALSE(MarkStoreFaulty(disk, member, member + "/store", {.detail = "rotten"}).ok());
+  EXPECT_FALSE(UnmarkStoreFaulty(disk, member).ok());
+  EXPECT_FALSE(SetCurrentStore(disk, member, member + "/store", {Term(1), Index(1)}).ok());
+
+  disk.FailReadsWhile(nullptr);
+  EXPECT_EQ(ReadWholeFile(disk, member + "/store.faulty", 100).value(), "store another state");
 }
 
 TEST_F(DataDirTest, RebuildingAnIntactWalAborts) {
