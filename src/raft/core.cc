@@ -88,6 +88,7 @@ void Core::ResetTimers() {
   election_elapsed_ = 0;
   heartbeat_elapsed_ = 0;
   leader_lost_ = false;
+  // A random timeout keeps the members from campaigning together and splitting the vote.
   const auto base = static_cast<uint64_t>(options_.election_ticks);
   election_timeout_ = static_cast<int>(base + jitter_.Below(base));
 }
@@ -175,7 +176,10 @@ void Core::Step(Message message) {
       StepOlderTerm(message);
       return;
     }
-    // This check comes first, because StepNewerTerm() would already make the sender the leader.
+    // A recovering member must not follow a leader that knows no places, such as etcd. That leader
+    // may be deposed by a vote that this member has forgotten, and would still commit with its
+    // acknowledgments. The check comes first, because StepNewerTerm() would already make the sender
+    // the leader.
     if (ComesFromLeader(message.type) && !MayFollow(message)) {
       return;
     }
@@ -302,6 +306,8 @@ void Core::StepAsLeader(Message&& message) {
   }
   switch (message.type) {
     case MessageType::kProp: {
+      // `checked_at` lets the leader refuse a membership change that was checked against a
+      // membership which has changed since.
       std::vector<Proposal> proposals;
       for (Entry& entry : message.entries) {
         proposals.push_back({entry.type, std::move(entry.data), message.checked_at});
@@ -316,6 +322,7 @@ void Core::StepAsLeader(Message&& message) {
       HandleHeartbeatResponse(message);
       break;
     case MessageType::kTransferLeader:
+      // As in etcd, `from` names the member that is to lead, and forwarding leaves it unchanged.
       HandleTransfer(message.from);
       break;
     case MessageType::kReadIndex:
@@ -371,6 +378,7 @@ void Core::Persisted(uint64_t seq) {
     syncs_.pop_front();
   }
   log_.Persisted(seq);
+  // The leader's snapshot is durable now, so this member may campaign again.
   if (snapshot_seq_ <= seq) {
     snapshot_seq_ = 0;
   }
@@ -486,6 +494,9 @@ void Core::CollectPersist(Output* out) {
   const HardState now{.term = term_, .vote = vote_, .commit = log_.committed()};
   out->entries = log_.BeginPersist();
   out->snapshot = std::exchange(snapshot_, std::nullopt);
+  // After a crash, a forgotten term or vote would allow a second vote, and forgotten entries may
+  // already have been acknowledged. A commit index alone needs no sync, because a leader tells it
+  // again.
   out->must_sync = !out->entries.empty() || out->snapshot || now.term != prev_hard_state_.term ||
                    now.vote != prev_hard_state_.vote;
   if (now != prev_hard_state_) {
@@ -578,12 +589,14 @@ void Core::CheckInvariants() const {
   MS_CHECK((role_ == Role::kLeader) == (leader_ == options_.id));
   MS_CHECK(role_ != Role::kCandidate || vote_ == options_.id);
   MS_CHECK(role_ == Role::kFollower || role_ == Role::kLeader || leader_ == kNoMember);
+  // A recovering member never campaigns, because it may have voted in the next term already.
   MS_CHECK(!recovering() || role_ == Role::kFollower);
   // The log has no entry from a term later than the current term.
   MS_CHECK_LE(log_.last_id().term, term_);
   MS_CHECK(prev_hard_state_.term <= term_ && prev_hard_state_.commit <= log_.committed());
   MS_CHECK(persisted_seq_ < next_seq_ && last_sync_seq_ < next_seq_);
   MS_CHECK(syncs_.empty() == (last_sync_seq_ <= persisted_seq_));
+  // A message whose sync has ended would never be released if no other write followed.
   MS_CHECK(held_.empty() || held_.front().seq > persisted_seq_);
   MS_CHECK(role_ == Role::kLeader || (progress_.empty() && transferee_ == kNoMember));
   for (const auto& [id, progress] : progress_) {
@@ -593,6 +606,7 @@ void Core::CheckInvariants() const {
   }
   if (role_ == Role::kLeader) {
     MS_CHECK(IsVoter(options_.id));
+    // The leader counts itself only for durable entries, or a crash could lose a committed one.
     MS_CHECK_EQ(FindMatch(options_.id), log_.persisted());
     MS_CHECK(transferee_ == kNoMember || IsVoter(transferee_));
     // Check that the commit index does not lag: an entry of the current term must be committed as

@@ -73,17 +73,19 @@ class Core {
   // until the store has applied ReadResult::index, and may then read from the store. The read can
   // fail with kNoLeader or kLeaderChanged.
   void ReadIndex(uint64_t token);
-  // Lets one more ReadIndex round start while others are in progress. Without this call, new reads
-  // wait until those rounds have ended.
+  // Lets one more ReadIndex round start while others are in progress. A round is one confirmation
+  // of leadership, which a batch of reads shares. Without this call, new reads wait until those
+  // rounds have ended, which makes larger batches. The driver calls it when a round is overdue.
   void AllowReadOverlap() { reads_.AllowOverlap(); }
   // Starts an election now (Raft paper 5.2), beginning with a pre-vote if that is enabled (Raft
   // thesis 9.6). Does nothing if this member is the leader already or is not eligible to lead. For
   // example, learners and members with an unapplied configuration change are not eligible.
   void Campaign();
-  // Makes this member campaign within a few ticks if it is a follower without a known leader. Call
-  // this method when a majority of the members has become reachable, so that a leader is elected
-  // quickly. The voter with the lowest ID waits 3 ticks, and each further voter waits 2 ticks
-  // longer. The wait leaves time for an existing leader's heartbeat to arrive.
+  // Makes this member campaign within a few ticks if it is a follower without a known leader. The
+  // driver calls this method after startup, once a majority is connected and until it has seen a
+  // leader, so that the first election does not wait for a full timeout. The voter with the lowest
+  // ID waits 3 ticks, which leaves time for an existing leader's heartbeat to arrive. To avoid
+  // split votes, each further voter waits 2 ticks longer.
   void ShortenElectionTimeout();
   // Transfers leadership to `to` as soon as that member's log is up to date (Raft thesis 3.10). The
   // leader abandons the transfer after one election timeout. A follower forwards the request to the
@@ -95,8 +97,10 @@ class Core {
   // transfer, this needs no response from any follower, but uncommitted entries may be lost. Does
   // nothing in other roles.
   void Abdicate(MemberId successor);
-  // Makes a follower wait `ticks` longer before it campaigns, so that other members go first. A
-  // leadership transfer is not delayed.
+  // Makes a follower wait `ticks` longer before it campaigns, so that other members go first. The
+  // driver delays a member that would lead badly, such as one that is unfit or has just given up
+  // leadership, because its win would only cause another handover. A leadership transfer is not
+  // delayed, because the leader has already chosen this member.
   void SetCampaignDelay(int ticks) { campaign_delay_ = ticks; }
   // Sets whether this member may become leader. Pass false when the member's key-value store may be
   // corrupt but its Raft log is intact. If the member is the leader, it then steps down. It can
@@ -130,7 +134,9 @@ class Core {
   // ID to kNoMember.
   StatusOr<ConfState> ApplyConfChange(Index index, const ConfChange& change);
   // Reports that another member, whose current term is `term`, has applied the entry `id`. If the
-  // log holds that entry, it is committed without waiting for a leader.
+  // log holds that entry, it is committed without waiting for a leader. A member that replaces a
+  // faulty store needs this, because FitsStore() accepts only a committed snapshot, and there may
+  // be no leader.
   void ReportApplied(EntryId id, Term term);
   // Returns true if this member can replace its key-value store with the snapshot `meta` and still
   // keep its Raft log. A member does that when its store is damaged but its log is intact. The
@@ -218,7 +224,7 @@ class Core {
 
   // The maximum number of pending kReadIndex requests from other members. Further requests are
   // dropped, and their senders retry. This bounds the memory of a leader that cannot reach a
-  // quorum.
+  // quorum. The value is a round choice.
   static constexpr size_t kRemoteReadsMax = 4096;
 
  private:
@@ -256,6 +262,8 @@ class Core {
   void CollectPersist(Output* out);
   void Hold(Message&& message);
   void ReleaseHeld(uint64_t seq);
+  // Returns true if a WAL sync has waited for CoreOptions::disk_stall_ticks, where 0 turns the test
+  // off. Such a member does not campaign, because it could not sync its term or its entries.
   bool DiskStalled() const;
   // Returns the time after which an unanswered request for a vote or a read index is repeated. It
   // is well below the default election timeout, which is what a lost request would cost otherwise.
@@ -265,6 +273,8 @@ class Core {
 
   // ---- Elections (election.cc)
   bool Promotable() const;
+  // Shortens the election timeout to `ticks`, plus two for each member of `rivals` with a lower ID.
+  // Here and below, a rival is a competing candidate, and not a second cluster.
   void CampaignWithin(int ticks, const Voters& rivals);
   void StartCampaign(bool transfer);
   void StartElection(bool pre_vote, bool transfer);
@@ -322,19 +332,26 @@ class Core {
   Voters VotersAfter(const Entry& change) const;
   // Returns false if this leader knows that a change to `voters` would lose the quorum.
   bool MayChangeVotersTo(const Voters& voters) const;
-  // Returns true if this leader may hand over to member `id`.
+  // Returns true if this leader may hand over to member `id`, which must be a voter that holds its
+  // place. Any other member could not win, and the handover would only interrupt writes.
   bool MaySucceed(MemberId id) const;
-  // Returns false if a leader's `message` must be dropped.
+  // Returns false if a leader's `message` must be dropped. A recovering member follows only a
+  // leader that knows places. Any other leader would count its acknowledgments at once, although
+  // the member may have forgotten a vote for a later leader.
   bool MayFollow(const Message& message);
-  // Returns true if the vote request shows that another directory holds this member's place.
+  // Returns true if the vote request shows that another directory holds this member's place. The
+  // member then stops, which tells the operator that an old volume is in use.
   bool ShowsLostPlace(const Message& request) const;
-  // Returns false if the rules of places forbid a vote for the sender of `request`.
+  // Returns false if the sender of `request` lacks its place, or if it knows no places and this
+  // member is recovering. In both cases, the candidate would count the vote of a member that may
+  // have voted in this term before it lost its data, so the term could get two leaders.
   bool MayVoteFor(const Message& request) const;
   // Ends the recovery once this member has applied the entry that assigns its place to it.
   void MaybeFinishRecovery();
   // Returns the Progress of the sender of `response`, or null if the response must be dropped.
   Progress* AcceptResponse(const Message& response);
-  // Returns false if the leader must wait before it records the first place of member `id`.
+  // Returns false if the leader must wait before it records the first place of member `id`. With
+  // two voters, a joiner that fails and is wiped would otherwise cost the quorum for good.
   bool MayRecordFirstDirectory(MemberId id) const;
   // Returns what the next change of places must record for member `id`.
   std::optional<Place> NextPlace(MemberId id, const Progress& progress) const;
@@ -374,11 +391,14 @@ class Core {
   MemberId leader_;
   // True if the connection to the leader broke and the leader has sent no message since.
   bool leader_lost_ = false;
-  // The term in which this follower last accepted an append, and the index that it acknowledged.
+  // The term in which this follower last accepted an append, and the index that it acknowledged. It
+  // lets the follower omit a response that would only repeat the previous one.
   EntryId acknowledged_;
   bool may_lead_ = true;
   bool recovering_ = false;
-  Term term_with_places_;  // The last term whose leader has sent a directory ID.
+  // The last term whose leader has sent a directory ID, and so knows places (see MayFollow()). It
+  // is remembered because an append can lose the ID on its way.
+  Term term_with_places_;
   int election_elapsed_ = 0;
   int heartbeat_elapsed_ = 0;
   // The randomized election timeout in ticks, normally in [election_ticks, 2 * election_ticks).
@@ -395,7 +415,8 @@ class Core {
   std::map<MemberId, Progress> progress_;
   MemberId transferee_;
   // The index of the last log entry that might be a configuration change. The leader accepts no new
-  // configuration change until this index is applied.
+  // configuration change until this index is applied. After two changes at once, an old and a new
+  // majority need not overlap.
   Index pending_conf_index_;
 
   ReadRounds reads_;
@@ -407,7 +428,8 @@ class Core {
   uint64_t last_sync_seq_ = 0;  // The sequence number of the latest WAL write that requires a sync.
   std::deque<SyncInFlight> syncs_;  // The WAL writes that require a sync and are not durable yet.
   // The sequence number of the unfinished WAL write that records a snapshot from the leader, or 0
-  // if there is no such write.
+  // if there is no such write. The member does not campaign meanwhile, because its log claims
+  // entries that a crash would lose.
   uint64_t snapshot_seq_ = 0;
   // A snapshot from the leader that the next TakeOutput() will return.
   std::optional<Snapshot> snapshot_;

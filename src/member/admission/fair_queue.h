@@ -51,8 +51,9 @@ class FairQueue {
     }
     return item;
   }
-  // Removes items from the front of each flow as long as `remove` returns true for them. A flow is
-  // not charged for those items.
+  // Removes items from the front of each flow as long as `remove` returns true for them, which
+  // drops the items that have waited too long. A flow is not charged for those items, because they
+  // were not served.
   template <class Remove>
   void RemoveOldest(Remove remove) {
     for (auto turn = turns_.begin(); turn != turns_.end();) {
@@ -76,7 +77,8 @@ class FairQueue {
     return at == flows_.end() ? 0 : at->second.size();
   }
   // Returns the oldest item of the flow with the largest backlog, as estimated from the cost of
-  // that item. Visits every flow. REQUIRES: !empty().
+  // that item. The estimate avoids a visit to every item, and is good enough to name a client in an
+  // overload warning. Visits every flow. REQUIRES: !empty().
   const T& OldestOfBusiest() const {
     const auto backlog = [this](const auto& turn) {
       const Flow& items = flows_.at(turn.second);

@@ -127,6 +127,9 @@ void Applier::AdoptState(PreparedStore& prepared) {
   p_.state.lessor.Adopt(*prepared.lessor);
   p_.stores.Replace(prepared.dir, backend_, std::move(old), std::move(prepared.lessor));
   p_.state.cluster.Adopt(*prepared.cluster->view());
+  // The `pinned_` fields are the copies that other threads read. The state hash continues from the
+  // new store's record, and the histories of terms and configurations begin again, because those of
+  // the old store do not cover the entries that the snapshot skips.
   pinned_applied_ = meta.id();
   hash_ = pinned_hash_ = StateHash(backend_->applied());
   pinned_conf_ = std::make_shared<raft::ConfState>(meta.conf_state);
@@ -144,6 +147,7 @@ void Applier::Install(PreparedStore& prepared) {
     // A parked applier has no batch, and must not answer reads from its faulty store.
     Commit();
   }
+  // After a fatal error, such as a failed write in Commit(), the member is stopping.
   if (c_.shared.fatal.raised()) {
     return;
   }
@@ -164,6 +168,7 @@ void Applier::Install(PreparedStore& prepared) {
   if (c_.shared.repair.store_diverged() || p_.state.store.revision() < old_revision) {
     p_.hub.CancelAllAsCompacted(p_.state.store.revision());
   }
+  // Alarms are replicated state, and a skipped entry may have raised or disarmed one.
   p_.state.alarms.Clear();
   for (const std::string& key : prepared.alarm_keys) {
     if (const Status status = p_.state.alarms.Load(key); !status.ok()) {

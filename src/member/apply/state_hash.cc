@@ -24,7 +24,9 @@ constexpr char kRevisionSpace = 'r';
 constexpr size_t kRevisionEntryHeaderBytes = 8;
 
 // The hash only has to notice accidents, and it runs for every change. So it is a fast
-// multiplicative hash and not a cryptographic one. Any change to it needs a new kVersion.
+// multiplicative hash and not a cryptographic one. Any change to it needs a new kVersion. The
+// factor is the usual 2^64 divided by the golden ratio. It is odd, so the multiplication loses no
+// bits.
 uint64_t Mix(uint64_t hash, uint64_t word) {
   hash = (hash ^ word) * 0x9E3779B97F4A7C15;
   return hash ^ (hash >> 32);
@@ -50,7 +52,8 @@ uint64_t Mix(uint64_t hash, std::string_view bytes) {
 }
 
 // Scrambles `hash` so that every output bit depends on every input bit. The state hash is a sum of
-// per-entry hashes, and without scrambling, two differences could easily cancel out in the sum.
+// per-entry hashes, and without scrambling, two differences could easily cancel out in the sum. The
+// constants are those of MurmurHash3's 64-bit finalizer.
 uint64_t Finish(uint64_t hash) {
   hash = (hash ^ (hash >> 33)) * 0xFF51AFD7ED558CCD;
   hash = (hash ^ (hash >> 33)) * 0xC4CEB9FE1A85EC53;

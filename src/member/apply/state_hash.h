@@ -67,7 +67,8 @@ class StateHash {
   void AddStep(raft::EntryId id, const backend::WriteBatch& batch, size_t from);
   // Discards the checksums of all past Raft indexes, except that of the last applied entry. The
   // applier calls this method when a CORRUPT alarm is disarmed, so that the old mismatch between
-  // members is not detected again. All members must call it at the same entry.
+  // members is not detected again. All members must call it at the same entry, because two that
+  // kept their old samples could still find the mismatch between them.
   void Forget();
 
   // Returns the part of this object's state that must survive a restart. The backend stores it

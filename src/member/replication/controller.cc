@@ -45,8 +45,10 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
   }
   c_.shared.disk.verdict.Set(JudgeDisks(readings));
   host_.OnHealth(health);
-  // The report comes after the disk verdict, on which it depends. Unlike `fitness`, the copy in
-  // `state_` includes `recently_faulty`.
+  // The report comes after the disk verdict, because a full member must report no space, or a
+  // leader could hand over to it. Unlike `fitness`, the copy in `state_` includes
+  // `recently_faulty`, which tells the others that this member has just given up leadership because
+  // of a fault.
   c_.peers.Tick({state_.fitness, OwnSpaceLimits(c_.options, c_.shared.disk)});
   for (const PeerReading& peer : readings.peers) {
     // Appends to a relayed peer share the relay's connection. The core keeps fewer of them in
@@ -65,6 +67,8 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
   if (placement.repeats_abdication && abdication_.term == c_.core.term()) {
     c_.peers.Send({abdication_});
   }
+  // The fault that caused a transfer may also keep it from finishing. Raft would then abandon the
+  // transfer and keep the faulty leader, so the leader abdicates instead.
   if (placement.cuts_transfer_short) {
     c_.core.Abdicate(readings.transferee);
   }
@@ -76,6 +80,7 @@ std::optional<Handover> Controller::Tick(ReplicationProgress& progress, MonoTime
 
 void Controller::Announce(const Handover& handover, const Readings& readings) {
   handovers_.at(handover.cause)->Add();
+  // `wal_write` holds the timings that the warning quotes.
   if (handover.cause == LeaderChangeCause::kSlowDisk && readings.wal_write) {
     slow_disk_handovers_.Add();
     MS_LOG(kWarn, "this member's disk is much slower than the others; check the disk of the WAL")
@@ -88,8 +93,9 @@ void Controller::Announce(const Handover& handover, const Readings& readings) {
 }
 
 void Controller::AddCause(raft::Message& timeout_now) {
-  // The cause is at least kHandedOver. A successor takes kUnknown for a transfer from etcd, and
-  // would treat it as an operator's choice.
+  // The causes are ordered by how directly they were observed, so max() raises the vague ones to
+  // kHandedOver. A successor takes kUnknown for a transfer from etcd, and would treat it as an
+  // operator's choice. It would then keep leading despite the poor links that it had at that time.
   MessageExtension extension;
   extension.set_handover_cause(
       static_cast<uint32_t>(std::max(state_.leaving, LeaderChangeCause::kHandedOver)));

@@ -45,7 +45,9 @@ class DiskGuard {
   void OnLogged(std::span<const raft::Entry> entries);
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index);
-  // Returns since when the leader's entries have not fit, or kNever.
+  // Returns since when the leader's entries have not fit, or kNever. After kDiskWaitMax election
+  // timeouts, which is longer than freeing space usually takes, the member counts as full. It then
+  // reports no space, so that no leader hands over to it.
   MonoTime rejecting_since() const { return rejecting_since_; }
   // Forgets the proposals and the rejections that are too old. Call it on every Raft tick.
   void Tick(MonoTime now);

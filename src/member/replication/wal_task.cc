@@ -62,6 +62,8 @@ bool WalTask::RunOnce() {
   if (c_.shared.fatal.raised() || !c_.shared.wal_queue.PopAll(&popped_)) {
     return false;
   }
+  // The health check counts the WAL as stalled if this thread has work and uses no processor time,
+  // as on a hung disk. The scope marks that work.
   const Activity::Scope working(c_.shared.health.wal);
   // Clients wait for this write, so background jobs such as snapshots should yield the processor.
   NoteUrgentWork();
@@ -105,8 +107,10 @@ bool WalTask::RunOnce() {
     c_.shared.wal_grew.store(true);
     c_.shared.timer.Wake();
   }
-  // Items that do not come from the Raft core, such as a release of old segments, have no number.
-  // Storing their 0 would move the persisted position backward.
+  // `seq` is the number by which the Raft core knows a write. Publishing it releases the votes and
+  // acknowledgments that wait for that write (I1). Items that do not come from the core, such as a
+  // release of old segments, have no number. Storing their 0 would move the persisted position
+  // backward.
   if (seq != 0) {
     c_.shared.persisted_seq.store(seq, std::memory_order_release);
     c_.shared.raft.Wake();

@@ -27,7 +27,8 @@ class AutoCompactor {
   // that becomes the leader then already knows which revision is one retention period old.
   std::optional<int64_t> Tick(MonoTime now, int64_t current_revision, bool leader);
   // Reports the result of the compaction to `revision`. The error "already compacted" counts as a
-  // success. After a failure, the next Tick() tries again.
+  // success, because the history is gone either way. After a failure, the next tick tries again.
+  // In revision mode, that is five minutes later, as in etcd 3.7.
   void Done(int64_t revision, bool success, MonoTime now);
 
  private:
@@ -40,6 +41,7 @@ class AutoCompactor {
   // Periodic mode: the time between two compactions. The first compaction waits for `period_`
   // instead.
   const std::chrono::nanoseconds interval_;
+  // The time between two ticks. It is at least 1 ns, because the constructor divides by it.
   const std::chrono::nanoseconds tick_;
   const int64_t revisions_;  // Revision mode: the number of revisions to retain.
   // Periodic mode: the maximum length of `samples_`, chosen so that it spans one retention period.

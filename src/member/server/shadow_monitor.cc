@@ -28,9 +28,10 @@ constexpr size_t kRecordBytesMax = 64 << 10;
 // The evidence is written in pieces, so that it needs little memory and a shutdown can interrupt
 // it.
 constexpr size_t kEvidenceChunkBytes = 1 << 20;
-// How long the shadow counts as in sync after it has begun a read barrier that succeeded. This is
-// also the longest delay between the commit of an entry and the time that the shadow records for
-// it. A barrier runs about once per second, so one slow barrier causes no gap.
+// How long the shadow counts as in sync after it has begun a read barrier that succeeded. While in
+// sync, it records the arrival of an etcd entry as the time of that write, so this is also the
+// largest error of such a time. A barrier runs about once per second, so one slow barrier causes no
+// gap.
 constexpr seconds kSyncLagMax(3);
 // The voter may have to read its whole database.
 constexpr seconds kVoterHashTimeout(60);
@@ -126,8 +127,8 @@ void ShadowMonitor::Tick(MonoTime now) {
     c_.shared.fatal.Raise(ResourceExhausted(
         "etcd's snapshot does not fit; enlarge the shadow's disk, or remove the shadow"));
   }
-  // A shadow that someone has promoted can win an election. It sends nobody a snapshot, so a
-  // follower that needs one would stay behind.
+  // A shadow that someone has promoted can win an election. It sends nobody a snapshot, because its
+  // store is only on trial, so a follower that needs one would stay behind.
   if (c_.shared.leadership.leads() && !resignation_.running()) {
     resignation_ = Resign();
   }
@@ -174,6 +175,7 @@ std::vector<ShadowMonitor::KvHash> ShadowMonitor::NewCompactionHashes() {
     hashes.pop_back();
   }
   const int64_t compared = verdict().last_equal_revision();
+  // A revision that is already confirmed would move the record backward.
   std::erase_if(hashes, [compared](const KvHash& own) { return own.hash_revision <= compared; });
   return hashes;
 }
@@ -212,6 +214,10 @@ Round ShadowMonitor::Compare(MonoTime now) {
     const std::vector<MemberId> voters = NextVoters();
     for (const MemberId voter : voters) {
       const std::vector<MemberId> one(1, voter);
+      // If the shadow was compacted at exactly the revision of `own`, etcd would respond with the
+      // hash that it saved at that compaction, which covers other data. ComparableRevision() then
+      // asks for the current hash, and ParseComparable() turns a hash at another revision into an
+      // error.
       Pending asked = c_.Ask(one, HashRequest(ComparableRevision(own)), kVoterHashTimeout);
       const MemberResponses responses = co_await asked;
       const PeerHashResponse theirs = ParseComparable(own, responses).at(voter);

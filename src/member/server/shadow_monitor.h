@@ -39,7 +39,8 @@ class ShadowMonitor {
  private:
   using KvHash = mvcc::ReadView::KvHash;
 
-  // Runs a read barrier, and sets SharedState::in_sync_until.
+  // Runs a read barrier, and extends SharedState::in_sync_until if it succeeds. A Round is a
+  // coroutine that always resumes on the timer thread (member/context/round.h).
   Round ConfirmSync(MonoTime now);
   // Gives leadership away, which a shadow can get only if someone has promoted it.
   Round Resign();

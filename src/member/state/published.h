@@ -15,7 +15,8 @@
 
 namespace mainstay::member {
 
-// T must be trivially copyable, and its size must be a multiple of 8 bytes.
+// T must be trivially copyable, and its size must be a multiple of 8 bytes, because it is copied as
+// 64-bit words.
 template <class T>
 class Published {
  public:
@@ -25,6 +26,7 @@ class Published {
     const auto words = std::bit_cast<Words>(value);
     ++version_;
     for (size_t i = 0; i < words.size(); ++i) {
+      // Release ordering makes a reader that sees a new word also see the changed version.
       words_[i].store(words[i], std::memory_order_release);
     }
     ++version_;

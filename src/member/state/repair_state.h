@@ -76,7 +76,9 @@ class RepairState {
   bool apply_stopped() const { return store() >= StorePhase::kParked; }
 
  private:
-  Mutex mu_;  // Serializes calls to Advance().
+  // Serializes calls to Advance(). Some events test the phase and then change it, and another
+  // thread must not move it in between.
+  Mutex mu_;
   std::atomic<StorePhase> store_{StorePhase::kServing};
   std::atomic<LogPhase> log_{LogPhase::kComplete};
   std::atomic<bool> diverged_{false};

@@ -79,12 +79,15 @@ StatusOr<wal::Contents> LogAfterStore(FileSystem& files,
     return Annotate(found.damage, "", "; check --wal-dir");
   }
   wal::Contents log = std::move(found);
+  // A wrong --wal-dir would combine this store with another member's votes and entries.
   MS_RETURN_IF_ERROR(member::CheckIdentity(dir, dir.wal, log.metadata));
   // The store was once durable up to the WAL's snapshot record, and up to the snapshot from which
   // it was built (`dir.installed`). If it is older now, it has lost data that the WAL may not hold.
   if (applied.index < std::max(log.snapshot.index, dir.installed.value_or(raft::EntryId()).index)) {
     return DataLoss("the store in " + dir.store + " is older than it has been before");
   }
+  // The WAL must continue the store without a gap, and reach its own commit index. etcd would
+  // otherwise miss entries, or apply those of another history.
   if (Status fits =
           member::CheckLogFitsStore(log.before, log.entries, log.hard_state.commit, applied);
       !fits.ok()) {
@@ -123,7 +126,7 @@ bool AdaptEntry(Version version, raft::Entry* entry) {
   member::DecodedEntry request;
   if (!member::DecodeAnyEntry(entry->data.view(), &request)) {
     // Replace a malformed entry with an empty one. etcd would panic on it, whereas Mainstay members
-    // skip it (decision D41).
+    // skip it (D41 in docs/internals/decisions/replication.md).
     entry->data = {};
     return false;
   }
@@ -254,7 +257,7 @@ Status WriteEtcdMember(FileSystem& files, const ExportPlan& plan, const ExportPa
 }
 
 Status RemoveParts(FileSystem& files, const ExportParts& parts) {
-  // Both directories must be temporary ones, and not the member's own.
+  // Both directories must be temporary ones. A wrong path would delete the member's own data.
   MS_CHECK(parts.member.ends_with(".part") &&
            (parts.wal == parts.member + "/wal" || parts.wal.ends_with(kWaitingLogDir)));
   MS_RETURN_IF_ERROR(files.RemoveTree(parts.wal));

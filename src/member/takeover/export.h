@@ -11,7 +11,8 @@
 //             size.
 // Errors      DataLoss means that the member is damaged or has lost entries. FailedPrecondition
 //             means that the output directory is not empty or the cluster version is too new.
-// Limits      The key index and the entries that the store has not applied are kept in memory.
+// Limits      The key index is kept in memory. So are the entries that the store has not applied,
+//             unless their data exceeds wal::LogOptions::loaded_bytes_max.
 // Sources     docs/migration/rollback.md.
 #pragma once
 

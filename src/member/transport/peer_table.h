@@ -13,6 +13,8 @@
 
 namespace mainstay::transport {
 
+// A probe is the periodic GET /raft/probing of etcd's rafthttp (see prober.h). Its results serve
+// metrics and diagnostics.
 struct ProbeResult {
   // The shortest round-trip time among the recent probes. A single probe can include the time to
   // connect, or to wait for a peer that is starting.
@@ -55,7 +57,8 @@ class PeerTable {
   std::map<MemberId, T> results_ ABSL_GUARDED_BY(mu_);
 };
 
-// The latest measurements of each member whose last probe succeeded.
+// The latest measurements of each member whose last probe succeeded. A failed probe erases the
+// entry, so that an unreachable peer does not keep showing a good measurement.
 using ProbeTable = PeerTable<ProbeResult>;
 
 }  // namespace mainstay::transport

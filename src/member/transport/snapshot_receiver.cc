@@ -89,8 +89,9 @@ void SnapshotReceiver::ReadMessage() {
   if (message_.type != raft::MessageType::kSnap || !message_.snapshot) {
     return Fail(kHttpBadRequest, "wrong raft message type");
   }
-  // Apply the checks of every other Raft message before any data is stored. Otherwise a removed
-  // member, for example, could still send a snapshot.
+  // As for every other Raft message, refuse a sender that was removed, and a message for another
+  // member, whose address this member may have taken over. The check precedes the data, so that
+  // such a snapshot takes no disk space.
   if (const Refusal refusal = acceptor_.CheckMessage(message_); refusal.status != 0) {
     return Fail(refusal.status, refusal.text);
   }
@@ -174,6 +175,7 @@ void SnapshotReceiver::OnInstallResult(const Status& status) {
   metrics_->success.Add();
   metrics_->seconds.Observe(Seconds(stream_.loop().clock().Now() - began_));
   state_ = State::kOver;
+  // The status and the header are those of etcd's response, because the sender may be etcd.
   const std::string id = HexId(acceptor_.cluster_.value());
   stream_.SendHead(kHttpNoContent, {{"X-Etcd-Cluster-ID", id}});
   stream_.End();
