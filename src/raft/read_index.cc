@@ -14,6 +14,9 @@ void Core::ReadIndex(uint64_t token) {
 }
 
 void Core::FlushReads() {
+  // Reads that arrive during a round wait for the next one, because the running round's index may
+  // be older than they are. That round normally starts when the running one has ended, so that many
+  // reads share its heartbeats (see ReadRounds::ready() in reads.h).
   if (!reads_.ready()) {
     return;
   }
@@ -47,7 +50,8 @@ void Core::StartLeaderRound() {
   }
 }
 
-// A response counts for all earlier rounds, so no round can have a quorum before the oldest one.
+// Each round has an increasing ID, which heartbeats carry and their responses echo. A response
+// counts for that round and all earlier ones, so no round can have a quorum before the oldest one.
 // The leader sends itself no heartbeat, and counts without one.
 void Core::MaybeFinishRound() {
   while (!reads_.rounds().empty()) {
@@ -96,6 +100,8 @@ void Core::RepeatReadIndex() {
 void Core::TickReads() {
   reads_.Tick();
   // A leader needs no such timer, because each of its regular heartbeats repeats the newest ID.
+  // RetryTicks() is several heartbeats, so that a response that is merely slow rarely causes a
+  // repetition.
   if (reads_.age_ticks() >= RetryTicks()) {
     RepeatReadIndex();
   }
@@ -110,6 +116,8 @@ void Core::FailReads(ReadOutcome outcome) {
 void Core::HandleReadIndex(Message&& message) {
   // A request without an entry has no ID, so its sender could not match a response to it.
   if (!message.entries.empty()) {
+    // A request beyond kRemoteReadsMax is dropped, and its sender repeats it. The repetitions would
+    // otherwise pile up on a leader that cannot reach a quorum.
     reads_.AddRemote({message.from, std::move(message.entries[0].data)}, kRemoteReadsMax);
   }
 }
@@ -119,6 +127,8 @@ void Core::HandleReadIndexResponse(const Message& message) {
   if (message.entries.empty()) {
     return;
   }
+  // The response serves only the rounds that began no later than its request was sent. A later read
+  // may have to see a write that was committed after the leader chose this index.
   for (size_t count = reads_.CoveredBy(message.entries[0].data); count > 0; --count) {
     for (uint64_t token : reads_.Finish().tokens) {
       read_results_.push_back(

@@ -191,8 +191,10 @@ class Execution : private mvcc::LeaseLookup {
         return {.error = error};
       }
     }
-    // This check follows the permission, so that a denied request cannot make the applier wait. It
-    // precedes the first change, because the applier will apply the entry again.
+    // Wait for disk space if the request writes more than its own size, as a range delete does. The
+    // write could otherwise fail and stop the member. This check follows the permission, so that a
+    // denied request cannot make the applier wait. It precedes the first change, because the
+    // applier will apply the entry again.
     if (s_.expansion != nullptr && !s_.expansion->Admit(request)) {
       return {};
     }
@@ -233,6 +235,7 @@ class Execution : private mvcc::LeaseLookup {
     if (const Error error = Authorize({&revoke, 1}); error != Error::kOk) {
       return {.error = error};
     }
+    // As in WriteKeys(), wait until the disk has space for the tombstones of the lease's keys.
     if (s_.expansion != nullptr && !s_.expansion->Admit(revoke.lease)) {
       return {};
     }
@@ -252,7 +255,10 @@ class Execution : private mvcc::LeaseLookup {
     // before that keeps them only in memory.
     const bool persist = AtLeast36(s_.cluster.view()->cluster_version);
     s_.lessor.ApplyCheckpoints(checkpoints, persist, now_, batch_, index_);
-    // Hints are never stored, and etcd skips them (docs/internals/leases.md).
+    // A hint is a checkpoint that is kept only in memory, and that etcd skips. The leader computed
+    // the hints after it had applied `mainstay_hints_index`. The lessor ignores a hint if a later
+    // entry has granted the lease again or has cleared its hint for a renewal, because the outdated
+    // TTL would end the lease early (docs/internals/leases.md).
     for (const etcdserverpb::LeaseCheckpoint& hint : request.mainstay_hints()) {
       s_.lessor.ApplyHint({LeaseId(hint.id()), hint.remaining_ttl()},
                           Index(request.mainstay_hints_index()));

@@ -1,6 +1,7 @@
 // The replicated state machine. It defines the effect of each type of request on the store. An etcd
 // member produces the same result from the same entries, except that it skips the changes of the
-// prefix quotas and the hints for leases.
+// prefix quotas and the lease hints. A hint is a lease's remaining TTL, which members keep only in
+// memory, so that the next leader does not restart the full TTL.
 //
 // Invariants  I1 The backend entries that a request writes depend only on its Raft entry and on the
 //                state before it. Otherwise the members would diverge, and so would a member that
@@ -63,14 +64,18 @@ struct StateMachine {
   const Authorizer& authorizer;
   MemberId self;
   int64_t quota_bytes;
-  // If set, a request that it does not admit has no effect, and must be applied again.
+  // Some small requests write much more than their own size ("expansion"): a range delete, a lease
+  // revocation, or a put with ignore_value. On a full disk that write would fail, and the member
+  // would exit at the same entry after every restart. If this guard is set and finds too little
+  // space, the request has no effect, and the caller must apply it again later.
   ExpansionGuard* expansion = nullptr;
   std::function<void(const backend::WriteBatch&)> on_step = nullptr;  // See mvcc::WriteContext.
 };
 
 // Logs a malformed Raft entry and returns the error reply for it. Skipping the entry is safe. The
-// entry passed the WAL's checksum, so every member has the same bytes and skips it too. A fatal
-// error instead would stop all members, again after every restart.
+// entry passed the WAL's checksum, so every Mainstay member has the same bytes and skips it too.
+// (etcd panics at an entry that it cannot parse.) A fatal error instead would stop all members,
+// again after every restart.
 Reply SkipMalformed(const DecodedEntry& entry, Index index);
 
 }  // namespace mainstay::member

@@ -14,7 +14,10 @@
 //                all become unready together. Only a member whose links all lose packets may be
 //                degraded by them, because its own network is then the likely cause.
 //             I3 A member that is degraded or blocked has a stalled stage to name to the operator.
-//             I4 An outage of the whole cluster keeps no client away after it has ended.
+//             I4 An outage of the whole cluster does not count toward a "probation", the time for
+//                which a member with recurring stalls stays suspect although it makes progress. All
+//                members would otherwise send clients away after the outage has ended. Only
+//                HealthHistory::wary_until outlasts it, which has no effect without a new delay.
 // Sources     docs/internals/health.md, and decision D153.
 #pragma once
 
@@ -35,9 +38,13 @@ inline constexpr std::array kStages = {Stage::kWal, Stage::kReplication, Stage::
 // What the stalls mean for clients, in ascending order of severity.
 enum class Condition : uint8_t {
   kHealthy,
-  kSuspect,   // A stall has just begun, or stalls keep returning.
-  kDegraded,  // A stall has lasted for Options::lasting_stall(), but writes may still complete.
-  kBlocked,   // A stall has lasted for as long, and no write completes before it ends.
+  // A stall has just begun or is likely to begin, or stalls keep returning.
+  kSuspect,
+  // A stall has lasted for Options::lasting_stall(), but writes may still complete. A shorter stall
+  // of replication is enough if the member hears its leader and all its links are lossy.
+  kDegraded,
+  // A stall has lasted for Options::lasting_stall(), and no write completes before it ends.
+  kBlocked,
 };
 
 struct HealthVerdict {

@@ -19,9 +19,9 @@ enum class LeaderChangeCause : uint8_t {
   kStartup,
   kNoHeartbeat,  // Raft's election timeout.
   kLeaderDown,   // The leader's port refuses connections, so its followers campaign at once.
-  kHandedOver,   // The leader has received SIGTERM.
+  kHandedOver,   // The leader has received SIGTERM, or a request to remove itself.
   kLostQuorum,   // Raft's check of the quorum.
-  kRequested,    // MoveLeader, or the removal of the leader.
+  kRequested,    // MoveLeader, or the removal of the leader through another member.
   kDiskStalled,
   kStoreFaulty,  // A member whose store is under repair may not lead (member/repair).
   kSlowDisk,

@@ -74,6 +74,7 @@ void LeaderTransfers::Begin(Transfer& transfer, LeaderChangeCause cause) {
       .Hex("transferee-member-id", transfer.to.value())
       .Bool("chosen-here", cause != LeaderChangeCause::kRequested);
   transfer.from = c_.core.leader();
+  // Record the cause now. The Raft core does not say later why the leadership has ended.
   controller_.OnLeaving(cause);
   running_.push_back(std::move(transfer));
 }

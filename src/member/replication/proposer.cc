@@ -72,7 +72,7 @@ void Proposer::ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Propos
       // A connected member that gives no answer may have a newer table, so the change fails. There
       // are two exceptions, because one such member would otherwise block every change for as long
       // as it stays that way: a member that is down, and one behind a proxy that blocks the route
-      // (status 4xx).
+      // (status 4xx). etcd answers with 404, which is not kUnknown but proves that it has no table.
       const bool should_respond =
           c_.peers.ActiveSince(peer.member) != kNever && peer.status() / 100 != 4;
       if (peer.support() == Support::kUnknown && should_respond) {
@@ -144,6 +144,8 @@ void Proposer::Propose(std::span<Proposal> batch) {
           {.error = admission.error, .body = ErrorDetail{std::move(admission.detail)}});
       continue;
     }
+    // The write counts against its prefix quotas for as long as it waits. Concurrent puts would
+    // otherwise all see the same free space, and all pass.
     write.waiter.space_hold = std::move(admission.hold);
     // The scheduler lets the connections take turns. Those whose addresses have the same checksum
     // merely share one turn. Adding 1 avoids 0, which marks the member's own proposals.

@@ -41,7 +41,8 @@ class Proposer final : public Consensus {
   // Implements Server::Propose(). Each proposal gets its result through its responder.
   void Propose(std::span<Proposal> batch);
   // Returns kOk if the request fits in the quota. Otherwise raises the NOSPACE alarm and returns
-  // kNoSpace. The result is always kOk unless SpaceState::quota_raises_alarm().
+  // kNoSpace. The result is always kOk unless the quota works as in etcd, through that alarm
+  // (SpaceState::quota_raises_alarm()). Otherwise the space rules refuse single writes instead.
   Error CheckQuota(RequestKind kind, std::string_view request);
   // Proposes a NOSPACE alarm for this member, at most once per second. Does nothing if that
   // alarm is active.
@@ -61,7 +62,8 @@ class Proposer final : public Consensus {
   void ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal);
   // Encodes the Raft entry of `proposal`, and moves `proposal.responder` into the result.
   PendingProposal Encode(Proposal& proposal, MonoTime now);
-  // Proposes a request that waits behind no client's write. See PendingProposal::only_term.
+  // Proposes a request that waits behind no client's write. For `only_term`, see
+  // Consensus::ProposeOwn().
   void ProposeAtOnce(Proposal proposal, Term only_term);
   void SubmitOwn(PendingProposal proposal);
 

@@ -144,7 +144,9 @@ bool RaftDriver::RunOnce() {
   c_.core.SetMayLead(c_.shared.repair.may_lead_and_apply());
   PollLostLog();
   const MonoTime now = c_.clock.Now();
-  // This call only has to precede the output, in which the core starts ReadIndex rounds.
+  // If a ReadIndex round is slow, let the next one overlap it, or a read would wait for two round
+  // trips. During congestion, more rounds would only take bandwidth from the entries. This call
+  // only has to precede the output, in which the core starts ReadIndex rounds.
   read_pacer_.BeginRound(now, controller_.sampler().latest().congested());
 
   // Phase 2: Pass on what has happened.
@@ -165,8 +167,8 @@ bool RaftDriver::RunOnce() {
   any |= log_reads_.Drain([this](LogRead& read) { OnLogRead(read); });
 
   // Phase 3: Decide about the leadership. This follows phase 2, so that a heartbeat or a finished
-  // sync that was only waiting in a queue does not count as missing. FollowWrite() measures for
-  // Control(), and so precedes it.
+  // sync that was only waiting in a queue does not count as missing. FollowWrite() times the
+  // leader's own WAL sync, so that Control() can detect a slow disk, and so precedes it.
   controller_.sampler().FollowWrite(last_persisted_seq_);
   if (ticked) {
     Control(now);
@@ -195,7 +197,9 @@ bool RaftDriver::RunOnce() {
   disk_guard_.EndRound();
   // The core starts a ReadIndex round only when its output is taken.
   read_pacer_.EndRound(now);
-  // The host must find the new leader in `c_.shared`, where the output has just published it.
+  // After a handover, the host sends the lease deadlines to the successor, which would otherwise
+  // restart every TTL. It must find the new leader in `c_.shared`, where the output has just
+  // published it.
   if (const auto succession = transfers_.PollHandedOver()) {
     host_.OnHandedOver(succession->term, succession->fault_began);
     any = true;
@@ -285,8 +289,9 @@ void RaftDriver::MaybeShortenElectionTimeout() {
   }
 }
 
-// Tells the core once LogRepair has found that this member has lost Raft data. The member may have
-// forgotten votes and acknowledged entries, so it must not count toward a quorum.
+// Tells the core once LogRepair (member/repair), which inspects the incoming messages, has found
+// that this member has lost Raft data. The member may have forgotten votes and acknowledged
+// entries, so it must not count toward a quorum.
 void RaftDriver::PollLostLog() {
   if (c_.shared.repair.log() == LogPhase::kMissing && !c_.core.recovering()) {
     c_.core.BeginRecovery();
@@ -330,6 +335,8 @@ bool RaftDriver::PollApplied() {
     c_.core.AppliedTo(Index(applied));
     disk_guard_.OnApplied(Index(applied));
     proposals_.OnApplied(Index(applied));
+    // The core ends its recovery when it has applied the entry that gives this member its place
+    // back. LogRepair waits for that before it lets the member serve clients again.
     if (was_recovering && !c_.core.recovering()) {
       c_.shared.repair.Advance(RepairEvent::kLogCaughtUp);
     }
@@ -354,7 +361,8 @@ bool RaftDriver::PollApplied() {
 void RaftDriver::OnMessage(raft::Message& message) {
   PollLostLog();  // LogRepair may have let this message pass because it has just found the loss.
   const MessageExtension extension = ExtensionOf(message);
-  // A deposed leader's heartbeat must not count as a sign of a working leader.
+  // A deposed leader's heartbeat must not count as a sign of a working leader. (An extension holds
+  // the fields that Mainstay adds to a Raft message, and that etcd skips.)
   if (message.term >= c_.core.term()) {
     ObserveMessage(message, extension);
   }
@@ -367,14 +375,17 @@ void RaftDriver::OnMessage(raft::Message& message) {
         c_.core.unpersisted_bytes() > c_.options.budgets.received_entry_bytes) {
       return;
     }
-    // The order of these three checks matters. Once a stamp is recorded, the leader acknowledges
-    // the batch and the follower never repeats it. So a batch for which the core has no room is
-    // dropped before that. DiskGuard holds the proposals that it refuses and proposes them later,
-    // so it must see only the first copy of a batch.
+    // HasRoomFor() bounds the leader's uncommitted entries. `stamp_receiver_` drops a repeated
+    // batch, which would be applied twice. The order of these three checks matters. Once a stamp
+    // is recorded, the leader acknowledges the batch and the follower never repeats it. So a batch
+    // for which the core has no room is dropped before that. DiskGuard holds the proposals that it
+    // refuses and proposes them later, so it must see only the first copy of a batch.
     if (message.type == raft::MessageType::kProp &&
         (!c_.core.HasRoomFor(bytes) || !stamp_receiver_.Admit(message, extension))) {
       return;
     }
+    // A member with a larger disk admits entries that would fill this member's disk. A refused
+    // append is dropped, and the leader sends it again.
     if (!disk_guard_.Admit(message, bytes)) {
       return;
     }
@@ -382,9 +393,10 @@ void RaftDriver::OnMessage(raft::Message& message) {
   if (message.type == raft::MessageType::kProp) {
     message.term = Term(0);  // The stamp has been checked, and Raft takes no proposal with a term.
   }
-  // The core ignores such a vote silently. The operator would see running members that elect no
-  // leader, and no reason for it. Pre-votes are watched because they come first, and the election
-  // never gets past them.
+  // The core silently ignores the vote of a directory that does not hold its member's place,
+  // because that directory may have forgotten earlier votes and entries. The operator would see
+  // running members that elect no leader, and no reason for it. Pre-votes are watched because they
+  // come first, and the election never gets past them.
   if (message.type == raft::MessageType::kPreVoteResp &&
       !c_.core.Counts(message.from, message.directory) && vote_warnings_.Allow(c_.clock.Now())) {
     MS_LOG(kWarn, "not counting a vote from a data directory that does not hold its member's place")
@@ -408,7 +420,8 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
     case raft::MessageType::kApp:
       progress_.heard_leader = true;
       // Messages from etcd and most appends have no extension, and their `leader_commit` would read
-      // as 0. Every extension from a Mainstay leader has this flag, so it tells the two apart.
+      // as 0. Every extension from a Mainstay leader has this flag, so it tells the two apart. The
+      // extension also acknowledges the forwarded proposals, which then need no repetition.
       if (extension.checks_stamps()) {
         progress_.leader_commit = Index(extension.leader_commit());
         proposals_.stamps().OnLeaderMessage(message.term, extension);
@@ -426,6 +439,8 @@ void RaftDriver::ObserveMessage(const raft::Message& message, const MessageExten
       }
       break;
     case raft::MessageType::kTimeoutNow:
+      // Note why the leader hands over. If an operator chose this member, it should not pass the
+      // leadership on merely because it is distant or needs a relay.
       controller_.OnTimeoutNow(message.term, extension.handover_cause());
       break;
     default:
@@ -482,6 +497,7 @@ void RaftDriver::OnEvent(const PeerEvent& event) {
       if (event.peer == c_.core.leader()) {
         c_.leader_log.Note(LeaderChangeCause::kLeaderDown, c_.clock.Now());
       }
+      // If the peer is the leader, the core campaigns without waiting for an election timeout.
       c_.core.ReportDisconnected(event.peer);
       break;
     case kSnapshotSent:
@@ -566,6 +582,8 @@ void RaftDriver::HandleOutput(raft::Output output) {
       ++progress_.reads_confirmed;
       progress_.leader_commit = std::max(progress_.leader_commit, result.index);
     }
+    // A probe is a ReadIndex request that was sent behind forwarded proposals, to find out whether
+    // they were lost (proposal_stamps.h). No client waits for it.
     if (result.token == StampSender::kProbeToken) {
       proposals_.stamps().OnProbeResult(result);
     } else {
@@ -619,12 +637,14 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
     }
   }
   if (has_leader) {
+    // Proposals that were sent to an earlier leader, or before an interruption, may be lost.
     proposals_.OnNewLeader(now);
   }
   // The applier is told when this member starts or stops leading, and in which term, because only
   // the leader of the current term may expire leases.
   if (leads != leadership.leads() || (leads && state.term != leadership.term())) {
     if (leads) {
+      // As in etcd, a request that began during this election gets a timeout error of its own.
       proposals_.OnElected(now);
     }
     ApplyItem& item = c_.to_apply.emplace_back();
@@ -642,7 +662,8 @@ void RaftDriver::HandleSoftState(const raft::SoftState& state) {
   reads_.RequestReadIndexes();
 }
 
-// Updates the LeaderLog. REQUIRES: `c_.shared.leadership` still holds the state before `state`.
+// Updates the LeaderLog, the record of elections and their causes that operators see.
+// REQUIRES: `c_.shared.leadership` still holds the state before `state`.
 void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) {
   using enum LeaderChangeCause;
   const Leadership& before = c_.shared.leadership;
@@ -668,6 +689,8 @@ void RaftDriver::HandlePersist(raft::Output& output) {
     metrics_.SetLastEntry(c_.core.GetStatus().last);
   }
   if (!output.entries.empty() || output.snapshot) {
+    // The disk space of these entries stays promised until they are applied. A snapshot replaces
+    // the log, so no entry that was logged earlier may still count as waiting for its commit.
     disk_guard_.OnLogged(output.entries);
     progress_.last = output.entries.empty() ? Index(0) : output.entries.back().index;
   }

@@ -13,8 +13,9 @@
 //             I2 The persisted position and the applied index never decrease.
 // Threads     RunOnce() and NextWake() run on the raft thread. The owner calls FailAll() after that
 //             thread has stopped. The other methods are thread-safe.
-// Limits      The message inbox holds at most 4,096 messages with 256 MiB of entries. The helper
-//             classes have their own limits.
+// Limits      The message inbox holds at most 4,096 messages. Their entries are limited by
+//             Budgets::received_entry_bytes, 256 MiB unless memory is limited. The helper classes
+//             have their own limits.
 #pragma once
 
 #include <algorithm>
@@ -77,7 +78,9 @@ class RaftDriver : public Task {
   const LeaderLog& leader_log() const { return c_.leader_log; }
 
   // Asks the Raft core to apply a committed configuration change. The applier calls this method
-  // when it reaches the change's entry. RaftDriver wakes the applier when the core is done.
+  // when it reaches the change's entry. RaftDriver wakes the applier when the core is done. The
+  // applier waits for that, because the core must have the change before it learns that the entry
+  // is applied. It could otherwise campaign with the old voters.
   void Configure(ConfRequest request);
   // Returns true, exactly once, after the Raft core has applied the change passed to Configure().
   bool ConsumeConfigured() { return configured_.exchange(false); }
@@ -174,11 +177,14 @@ class RaftDriver : public Task {
 
   // ---- Used only on the raft thread
   MonoTime next_tick_;
+  // Keeps the entries of other members out of the log while this member's disk has no space.
   DiskGuard disk_guard_{c_};
+  // Drops the second copy of a batch of proposals that a follower has repeated.
   StampReceiver stamp_receiver_{c_};
   uint64_t last_persisted_seq_ = 0;
   uint64_t last_applied_ = 0;
   uint64_t compacted_to_ = 0;
+  // What the Controller's sampler needs in order to detect that replication has stalled.
   ReplicationProgress progress_;
   // The followers that have responded to a heartbeat since `heard_since_`. They are no quorum yet.
   std::set<MemberId> heard_;

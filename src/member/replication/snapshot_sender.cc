@@ -127,6 +127,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
     DropOldHolds();
     holds_.push_back({order.peer, out.need, c_.shared.wal_bytes.load()});
   }
+  // etcd 3.6 and older expect their v2 store in the snapshot message.
   MS_ASSIGN_OR_RETURN(out.data, SnapshotData(state));
   const auto on_read = [in_flight, &clock = c_.clock, cancellations = cancellations_,
                         cancellations_before] {

@@ -59,9 +59,10 @@ class SnapshotSender {
  private:
   struct SnapshotJob {
     MemberId peer;
-    bool store_only = false;
+    bool store_only = false;  // True for RequestStore(), whose snapshot bypasses the Raft core.
     friend bool operator==(const SnapshotJob&, const SnapshotJob&) = default;
   };
+  // Keeps the WAL entries that `peer` needs after its snapshot.
   struct LogHold {
     MemberId peer;
     std::shared_ptr<FollowerProgress> need;

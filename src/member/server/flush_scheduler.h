@@ -8,7 +8,7 @@
 //
 // Invariants  I1 WAL entries are released only below the store's flushed index. While a follower
 //                installs a snapshot, the entries after that snapshot are not released, unless the
-//                disk is full.
+//                disk is full or the follower is so slow that Host::HoldFrom() gives it up.
 // Threads     Tick() runs on the timer thread, about once per second and whenever the WAL has
 //             grown. It is not called while the store is faulty.
 // Limits      Clients control the size of entries, so every limit on the number of entries is

@@ -199,8 +199,8 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
       break;
     }
     // If the member to remove is the leader, transfer leadership first, to avoid a period without a
-    // leader. If this member is the leader, Raft picks the successor (kNoMember). Otherwise this
-    // member becomes the successor. The removal proceeds even if the transfer fails.
+    // leader. If this member is the leader, the fittest voter becomes the successor (kNoMember).
+    // Otherwise this member becomes the successor. The removal proceeds even if the transfer fails.
     if (removes && change.id == c_.shared.leadership.leader() &&
         c_.cluster.view()->Voters().size() > 1) {
       const MemberId successor = change.id == c_.self ? raft::kNoMember : c_.self;
@@ -211,6 +211,7 @@ Sequence MembershipChanges::CheckAndPropose(MemberChange change, Responder respo
     if (removes && change.id == c_.self) {
       ProposeOwnRemoval(change, checked_at, step.responder());
     } else {
+      // With PartOf(), a change that is still queued is dropped if its client has gone.
       consensus_.ProposeConfChange(ToConfChange(change, c_.options), checked_at,
                                    step.responder().PartOf(responder));
     }
@@ -445,8 +446,8 @@ Sequence MembershipChanges::HandOver(absl::AnyInvocable<void(bool handed_over)> 
     co_return done(true);
   }
   Step step;
-  // Raft picks the successor (kNoMember), and abandons the transfer after one election timeout. The
-  // longer limit is only a backstop.
+  // kNoMember selects the fittest voter as the successor. Raft abandons the transfer after one
+  // election timeout. The longer limit is only a backstop.
   consensus_.TransferLeadership(raft::kNoMember, 2 * c_.options.election_timeout, step.responder());
   Error error = (co_await step).error;
   if (error == Error::kLeaderTransferTimeout && c_.shared.leadership.leads()) {

@@ -39,7 +39,7 @@ class VersionMonitor {
   const Context& c_;
   MonoTime next_round_{0};
   // The number of polls in which some member did not respond while the cluster had no version yet.
-  // After a few such polls, the leader stops waiting and sets the lowest supported version.
+  // After a few such polls, the leader stops waiting and sets the placeholder kClusterVersionMin.
   int unknown_rounds_ = 0;
   Version before_downgrade_;
   bool logged_holding_ = false;

@@ -19,10 +19,12 @@ namespace mainstay::member {
 
 class Leadership {
  public:
-  // How long a leader relies on its last contact with a quorum. A new leader extends all leases by
-  // at least this time, so a renewal by its predecessor within that time is still honored. It
-  // depends on no flag, because the flags of the members can differ. A longer time would delay
-  // expiry after an election, and a shorter one would make more renewals wait for a quorum.
+  // How long a leader relies on its last contact with a quorum. A new Mainstay leader extends all
+  // leases by at least this time, so a renewal by its predecessor within that time is still
+  // honored. An etcd successor extends them by its election timeout, which is as long by default
+  // but can be set lower. The time depends on no flag, because the flags of the members can differ.
+  // A longer time would delay expiry after an election, and a shorter one would make more renewals
+  // wait for a quorum.
   static constexpr std::chrono::nanoseconds kSilenceMax = std::chrono::seconds(1);
 
   // Records a change of leader, term or role. `leader` is 0 if no leader is known, and `leads` is

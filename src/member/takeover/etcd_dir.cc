@@ -328,6 +328,7 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
     // members or miss promotions. Rebuild the membership from the v2 store in the last .snap file,
     // and from the entries applied since.
     membership::View at_snapshot;
+    // Without a snapshot there is no .snap file, and the WAL holds the whole history.
     if (log.snapshot.index > Index(0)) {
       MS_ASSIGN_OR_RETURN(const Buffer v2_store, ReadSnapFile(files, snap_dir, log.snapshot.id()));
       MS_ASSIGN_OR_RETURN(at_snapshot, member::DecodeV2Store(v2_store.view(), &v2_keys));
@@ -342,7 +343,8 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
                                  std::max(log.hard_state.commit, applied.index), v2_data));
   // Check the membership against the Raft configuration in the WAL. Skip the check if the WAL has a
   // snapshot record that lists no voters. etcd 3.4 wrote such records, and they give nothing to
-  // compare with.
+  // compare with. Index 0 means that there is no snapshot yet. The check then works, because the
+  // entries add every member.
   if (log.snapshot.index == Index(0) || !log.snapshot.conf_state.voters.empty()) {
     MS_RETURN_IF_ERROR(CheckMembers(out.cluster, log.snapshot.conf_state, stored));
   }

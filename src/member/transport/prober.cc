@@ -79,7 +79,8 @@ void Prober::Probe() {
   // fraction below 1 would do.
   request.timeout = kProbeInterval * 3 / 4;
   // On a new connection, the probe would measure the TCP and TLS handshakes too. It uses the client
-  // of the streams, and so also keeps a connection ready for EnvelopePoster.
+  // of the streams, and so also keeps a connection ready for the POST requests that replace a
+  // broken stream (EnvelopePoster).
   request.reuse = true;
   Start(link_.context.streams, link_.urls.Pick(), std::move(request));
 }
@@ -102,6 +103,7 @@ void Prober::OnEnd(const net::Ended& ended) {
     if (recent_.size() > kRecentProbes) {
       recent_.pop_front();
     }
+    // `drift` is how far this member's clock is ahead, but the table holds how far the peer's is.
     link_.context.probes.Set(
         link_.remote, {std::ranges::min(recent_), -drift, error, static_cast<int>(recent_.size())});
     // Warn only about drift that is certain. A slow response alone must not look like a wrong

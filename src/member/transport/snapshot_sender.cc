@@ -170,6 +170,7 @@ void SnapshotSender::OnEnd(const net::Ended& ended) {
   if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});
   }
+  // The next attempt uses the peer's next URL, in case only this address is broken.
   link_.urls.Failed(url_);
   // A removed member gets no more entries, so a rejection may be its only way to learn of that.
   if (SaysRemoved(status_, body_)) {

@@ -76,6 +76,8 @@ class SnapshotSender : public Requester {
   net::LoopTimer response_deadline_;
   bool reading_ = false;  // True from ReadNext() until OnRead().
   net::LoopTimer pool_retry_;
+  // The work pool posts its results through this gate. The destructor closes it, so that a read
+  // that ends later does not call into a destroyed object.
   const std::shared_ptr<net::LoopGate> gate_;
 };
 
