@@ -46,7 +46,8 @@ void Core::SetConfig(ConfState config) {
   for (MemberId id : members) {
     const auto [at, is_new] = progress_.try_emplace(id, NewProgress());
     if (is_new && id == options_.id) {
-      // The leader sends nothing to itself, and counts for the entries that are in its WAL.
+      // The leader sends nothing to itself. It counts only for the entries that are durable in its
+      // WAL, or a crash could lose an entry that was committed with its help.
       at->second.BecomeReplicate();
       at->second.MaybeUpdate(log_.persisted());
       at->second.pending_send = PendingSend::kNone;

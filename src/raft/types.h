@@ -68,7 +68,8 @@ using DirectoryId = uint64_t;
 struct Place {
   DirectoryId directory = 0;
   // True between the two entries that move the place to `directory`. The former directory no longer
-  // counts, and `directory` does not count yet.
+  // counts, and `directory` does not count yet. So the two never count at once, even while the
+  // members have applied different entries.
   bool reserved = false;
   friend bool operator==(const Place&, const Place&) = default;
 };
@@ -92,7 +93,8 @@ struct Directory {
   DirectoryId id = 0;
   Standing standing = Standing::kUnrecorded;
   // With kPlaced, the log index of the sender's configuration. The receiver compares it with the
-  // index of its own configuration, to find out which of the two is newer.
+  // index of its own configuration, to find out which of the two is newer. A former holder could
+  // otherwise count with a kPlaced from before it lost the place.
   Index as_of{};
   friend bool operator==(const Directory&, const Directory&) = default;
 };
@@ -193,10 +195,16 @@ struct Message {
   Directory directory{};
   // The ID of the receiver's directory as the sender knows it, or 0:
   // - In a heartbeat, the directory whose acknowledgments the leader has used to compute `commit`.
-  // - In a vote response, the directory that has asked for the vote.
-  // - In a vote request, the directory that holds the receiver's place.
+  //   Another directory may hold other entries up to that index, and must not apply them.
+  // - In a vote response, the directory that has asked for the vote. Another directory may lack
+  //   entries of the log that the voter has judged, and must not count the vote.
+  // - In a vote request, the directory that holds the receiver's place. A displaced directory can
+  //   learn of its loss that way.
   DirectoryId to_directory = 0;
-  Index checked_at{};  // In a kProp, the lowest Proposal::checked_at that is not 0.
+  // In a kProp, the lowest applied index at which a proposer found its configuration change safe,
+  // or 0. The leader drops the change if the configuration may have changed since, because two
+  // changes that are safe alone can lose the quorum together.
+  Index checked_at{};
   // What the member around Core adds for other Mainstay members, as a mainstay.MessageExtension.
   // etcd skips it. A kApp loses it if it continues its predecessor on a msgappv2 stream.
   Buffer extension{};

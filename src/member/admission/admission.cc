@@ -46,8 +46,8 @@ Error AdmissionChecks::CheckServing() const {
 }
 
 bool AdmissionChecks::ExceedsEtcdQuota(RequestKind kind, std::string_view request) const {
-  // Without a stored alarm, SpaceGate enforces the quota instead. A shadow must not raise an alarm,
-  // which would stop the writes of the cluster that it only observes.
+  // Where the quota raises no stored alarm, check 9 enforces it instead. A shadow must not raise an
+  // alarm, which would stop the writes of the cluster that it only observes.
   if (!space_.quota_raises_alarm() || options_.shadow) {
     return false;
   }
@@ -71,6 +71,7 @@ Error AdmissionChecks::CheckEntry(const Proposal& proposal, uint64_t id) const {
   if (!ValidUtf8(proposal.info.username)) {
     return Error::kPermissionDenied;
   }
+  // Likewise, etcd would crash on a user or role name that is too long for a bbolt key.
   if (const Error error = CheckEtcdLimits(proposal.kind, proposal.request.view());
       error != Error::kOk) {
     return error;

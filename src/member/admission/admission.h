@@ -37,8 +37,9 @@
 // The applier makes the checks on which all members must agree (member/apply). Their outcome
 // depends on the entries before the write, which are not known until it is committed:
 //   11. No alarm forbids the write, the client still has the permission, and the lease or key that
-//       the write refers to exists. A write that stores more than its own size also waits for disk
-//       space (ExpansionGuard).
+//       the write refers to exists. A write that stores more than its own size, such as a range
+//       delete, also waits for disk space (ExpansionGuard). A committed entry cannot be refused, so
+//       a full disk would otherwise stop the member at that entry, again after every restart.
 //
 // Threads     All methods of AdmissionChecks are thread-safe, and never read the disk.
 #pragma once

@@ -88,8 +88,8 @@ class QuotaChecker {
   static std::vector<Share> SharesOf(const PrefixQuotas& quotas, std::span<const PutEffect> puts);
   Admission CheckShare(const Share& share, const mvcc::ReadView& view, MonoTime now)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
-  // Returns what the unfinished puts to other keys can still add to the share's prefix, or nullopt
-  // if there are too many to count.
+  // Returns what the unfinished puts can still add to the share's prefix, beyond what the share's
+  // own puts add. Returns nullopt if there are too many to count.
   std::optional<mvcc::Usage> UnfinishedGrowth(const Share& share, const mvcc::ReadView& view) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   // Returns the share's byte limit with the allowance for renewals and deletion steps.

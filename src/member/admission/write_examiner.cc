@@ -79,8 +79,9 @@ Admission WriteExaminer::Examine(RequestKind kind,
                                  std::string_view user,
                                  MonoTime now,
                                  SpaceClaim* claim) {
-  // A short request can delete millions of keys, whose tombstones need disk space. The estimate
-  // costs lookups, so it is made only when the disk could be too full for them.
+  // A short request can delete millions of keys, whose tombstones need disk space. SpaceGate
+  // charges them, because a committed delete that does not fit would hold up the applier. The
+  // estimate costs lookups, so it is made only when the disk could be too full for them.
   if (space_.disk().short_of_space()) {
     if (mvcc::DeleteRangeRequest range;
         kind == RequestKind::kDeleteRange && mvcc::DecodeDeleteRange(request, &range)) {
@@ -199,8 +200,10 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
   }
   const bool has_quotas = space_.enforces_quotas();
   const int64_t copies = std::ranges::count(puts, true, &mvcc::PutRequest::ignore_value);
+  // A put with ignore_value copies a value that can grow while the write waits. SpaceGate takes the
+  // store's growth since now as the estimate of that, up to `uncertain_bytes`.
   claim->store_bytes = fill.bytes;
-  // The value that ignore_value copies came in one request. INT32_MAX prevents an overflow.
+  // The copied value came in one request, which bounds it. INT32_MAX prevents an overflow.
   claim->uncertain_bytes =
       copies * static_cast<int64_t>(std::min<uint64_t>(options_.max_request_bytes, INT32_MAX));
   // All puts must be protected, or one protected key would carry any other data past the queue.
@@ -225,7 +228,8 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
     }
   }
   // Likewise, a write is vital only if all of its puts are. It gets the last of their kinds in the
-  // order of VitalKind, so that one renewal cannot carry other puts into the renewals' part.
+  // order of VitalKind, which is the least important. One renewal could otherwise carry other puts
+  // into the renewals' part.
   const auto vital = [](const PutEffect& put) { return put.vital.has_value(); };
   if (std::ranges::all_of(effects, vital)) {
     claim->vital = std::ranges::max(effects, {}, &PutEffect::vital).vital;
@@ -241,7 +245,7 @@ Admission WriteExaminer::ExaminePuts(RequestKind kind,
     claim->bytes += effect.bytes;
     claim->growth += effect.growth;
     // A new key pays for the memory of its tombstone too, because a delete is not refused for
-    // memory.
+    // memory. That memory is `lasting`: unlike that of an update, no compaction frees it.
     const int64_t lasting =
         effect.creates ? mvcc::IndexMemoryOf(1, std::ssize(effect.key)) + mvcc::kDeleteMemoryBytes
                        : 0;

@@ -5,7 +5,10 @@
 // It runs on the caller's thread. The raft thread then sees only the claim, so a transaction with
 // thousands of puts cannot delay heartbeats and other writes.
 //
-// The glossary defines renewals, deletion steps and critical keys.
+// The glossary defines renewals, deletion steps and critical keys. Each VitalKind has its own
+// "part" of the reserve, so that a flood of one kind cannot lock out another. A write that "goes
+// first" overtakes the queued writes under overload, so that a flood cannot make Kubernetes' Leases
+// expire.
 //
 // Leases, users and roles have budgets of their own, because SpaceGate passes every write without a
 // put. A client could otherwise fill the store and the memory with them.

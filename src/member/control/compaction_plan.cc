@@ -93,6 +93,8 @@ StatusOr<CompactionPlan> PlanForOrdinaryWrites(const CompactionInput& input, Fin
   const int64_t demanded = input.demand.free_bytes;
   // Another compaction may have met the demand since it was recorded.
   const bool lacks_space = demanded > 0 && fill.free() < demanded;
+  // HistoryMatters() is false if even all history is less than 1% of the limit, or if the store
+  // would be full without it (I2). Live data fills such a store, so no search is needed.
   if (!lacks_space || !fill.HistoryMatters(input.history_bytes)) {
     return CompactionPlan();
   }
@@ -103,9 +105,10 @@ StatusOr<CompactionPlan> PlanForOrdinaryWrites(const CompactionInput& input, Fin
   int64_t bytes_to_free = std::max(free_goal, demanded) - fill.free();
   MS_PLANT(kCompactTooMuch, bytes_to_free *= 3);
   MS_ASSIGN_OR_RETURN(const Compaction found, find(bytes_to_free, input.revision_max));
-  // The retention may protect most of the history. Deleting the rest must still be worth it (I2).
-  // It must free what is needed or at least 1% of the limit, and must leave some space free.
-  // Otherwise watchers would lose history again and again while the writes still fail.
+  // HistoryMatters() has judged all history, but the retention may protect most of it. So the test
+  // is repeated for the part that may be deleted (I2). That part must free what is needed or at
+  // least 1% of the limit, and must leave some space free. Otherwise watchers would lose history
+  // again and again while the writes still fail.
   const bool is_negligible = found.bytes < std::min(bytes_to_free, PercentOf(fill.limit, 1));
   const bool stays_full = fill.free() + found.bytes <= 0;
   if (is_negligible || stays_full) {
@@ -141,6 +144,7 @@ CompactionPolicy DecideCompactionPolicy(std::deque<RevisionSample>& samples,
 }
 
 StatusOr<CompactionPlan> PlanCompaction(const CompactionInput& input, FindCompaction find) {
+  // A demand can outlast the lack of space (I1), and no revision may be old enough yet (I3).
   if (!input.fill.almost_full() || input.revision_max == 0) {
     return CompactionPlan();
   }

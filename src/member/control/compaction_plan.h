@@ -13,9 +13,13 @@
 // Invariants  I1 A compaction needs the demand of a permitted write, and a store that is almost
 //                full. An idle store keeps its history, and so does one under denied requests.
 //             I2 A compaction must let writes continue. History is not deleted in vain.
-//             I3 A compaction keeps the longest emergency retention of any member.
-//             I4 Any member's settings can forbid compactions. A member whose limit is lower than
-//                the majority's never compacts.
+//             I3 A compaction keeps the longest emergency retention that any member has reported.
+//                The history that clients can rely on would otherwise depend on who compacts.
+//             I4 Any member's reported settings can forbid compactions, or one new member with the
+//                default flags would override the operator's choice. A member that has not reported
+//                forbids them too, unless the operator waives that (`explicitly_allowed`). A member
+//                whose limit is clearly lower than the majority's never compacts. A quota or an
+//                index budget may be 10% lower, and a disk limit 25%.
 // Sources     docs/internals/emergency-compaction.md, and decision D147.
 #pragma once
 
@@ -53,7 +57,8 @@ struct CompactionReadings {
   std::string own_name{};
   bool explicitly_allowed = false;  // The operator has set --emergency-compaction on this member.
   std::vector<Member> members{};    // All members, including this one.
-  int64_t quorum_disk_limit = kNoLimit;  // See DiskVerdict.
+  // The largest store that the disks of a quorum can hold.
+  int64_t quorum_disk_limit = kNoLimit;
   Fill fill{};
   int64_t revision = 0;  // The store's revision.
 };

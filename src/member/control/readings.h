@@ -45,7 +45,7 @@ struct PeerReading {
 
   MemberId id{};
   bool voter = true;
-  MonoTime active_since = kNever;  // See transport::Peers::ActiveSince().
+  MonoTime active_since = kNever;  // Since when the peer has been connected, or kNever.
   PathStatus path{};
   LatestReport latest{};
 
@@ -76,7 +76,8 @@ struct Readings {
         peers, [](const PeerReading& peer) { return peer.voter && peer.path.congested; });
   }
 
-  // ---- Settings. See the fields and methods of Options that have the same names.
+  // ---- Settings, as in Options. `lasting_stall` is the length of a stall after which a member
+  // stops serving. It is 2.5 election timeouts, so that an ordinary leader change does not count.
   Span heartbeat{0}, election_timeout{0}, lasting_stall{0}, request_timeout{0};
   int64_t disk_unit = 0;
 
@@ -90,6 +91,7 @@ struct Readings {
   bool seen_leader = false;  // A leader has been known at some time since startup.
   Span led_for{0};           // For how long this member has been the leader, or 0 if it is not.
   MemberId transferee{};     // The target of the running leadership transfer, or 0.
+  // The member's store is being replaced, or it has lost data or its place. It cannot lead then.
   bool under_repair = false;
   Index commit{};
 
@@ -109,15 +111,15 @@ struct Readings {
   // ---- The speed of the disk
   // For how long each stage has had work without using processor time (base/env/activity.h).
   Span wal_idle{0}, applier_idle{0}, watches_idle{0};
-  bool installing = false;  // The applier is installing a snapshot.
+  bool installing = false;  // The applier is installing a snapshot, and may be idle for longer.
   Span sync_wait{0};        // For how long the oldest pending WAL sync has waited.
   Span apply_wait{0};       // For how long the applied index has stood still before `commit`.
   std::optional<WalWrite> wal_write{};  // The fastest one that has ended since the last tick.
 
-  // ---- The space on the disk. See DiskPlan and DiskState for the terms.
-  bool disk_exhausted = false;          // DiskPlan::exhausted.
-  bool disk_short = false;              // DiskPlan::short_of_space().
-  bool apply_waits_for_space = false;   // DiskState::apply_wanted is set.
+  // ---- The space on the disk
+  bool disk_exhausted = false;          // The store has no space to grow.
+  bool disk_short = false;              // The disk has a shortage (see the glossary).
+  bool apply_waits_for_space = false;   // The next committed entry waits for free space.
   std::optional<Span> rejecting_for{};  // Set while the leader's entries do not fit, by the clock.
   int64_t unapplied_cost = 0;  // The cost of the entries that are in the log but not yet applied.
   int64_t store_bytes = 0;     // The store's size in use.

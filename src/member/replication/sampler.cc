@@ -32,7 +32,8 @@ const Readings& Sampler::Sample(ReplicationProgress& progress, MonoTime now) {
   r_.leader = c_.core.leader();
   r_.seen_leader = progress.seen_leader;
   r_.transferee = c_.core.transferee();
-  // Such a member cannot serve as the leader, so it must not be chosen for a handover.
+  // A member cannot lead while its faulty store is being replaced, or while it has lost data or its
+  // place. A handover to it would fail, so it must not be chosen for one.
   r_.under_repair = !c_.shared.repair.may_lead_and_apply() || c_.core.recovering();
   r_.commit = c_.core.commit_index();
   SampleReplication(progress);

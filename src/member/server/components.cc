@@ -42,7 +42,8 @@ watch::HubOptions HubOptionsOf(const Options& options) {
 }
 
 // Returns the election timeout in ticks, where a tick is one heartbeat interval. With fewer than
-// two, a follower could campaign between two heartbeats of a healthy leader.
+// two, a follower could campaign between two heartbeats of a healthy leader. The floor of 1 ms
+// prevents a division by zero.
 int ElectionTicksOf(const Options& options) {
   return std::max(2, static_cast<int>(options.election_timeout /
                                       std::max(options.heartbeat, std::chrono::milliseconds(1))));
@@ -64,7 +65,8 @@ raft::CoreOptions CoreOptionsOf(const Context& context, const BootResult& boot) 
   core.election_ticks = ElectionTicksOf(options);
   core.heartbeat_ticks = 1;
   // Members with the same seed would draw the same election timeouts. The seed is also the session
-  // of this process's stamps, which must differ at each startup.
+  // in the stamps of forwarded proposals. If it survived a restart, the leader could take the new
+  // process's proposals for repetitions, and drop them.
   core.seed = context.random.Next64();
   core.pre_vote = options.pre_vote;
   core.message_bytes_max = options.append_bytes_max;
@@ -237,14 +239,16 @@ void Components::Maintain() {
   store_repair.Tick(now);
   log_repair.Tick(now);
   RestartIfDiskErrorsMayHavePassed(now);
-  // A snapshot in progress would give the wrong data to a follower.
+  // This store differs from the majority's, and a snapshot in progress would spread that to a
+  // follower.
   if (shared.repair.store_diverged()) {
     snapshot_sender.CancelSnapshots();
   }
   FreeSpace();
   space_monitor.Tick(now);
   emergency_compactor.Tick(now);
-  // A member that is not ready may still be catching up, so its table of quotas may be outdated. A
+  // QuotaRepeater proposes the prefix quotas again for members that skipped them while they ran
+  // etcd. A member that is not ready may still be catching up, so its quotas may be outdated. A
   // shadow proposes nothing but its own name and URLs.
   if (IsReady() && !options.shadow) {
     quota_repeater.Tick();
@@ -268,7 +272,7 @@ void Components::FreeSpace() {
     // A shortage has just begun. The WAL can delete its current segment only after one more entry,
     // which an idle cluster would never write. An empty AlarmRequest lists the alarms, so it adds
     // an entry without an effect. One is enough, and if it is lost, any later entry serves as well.
-    // A member that is not ready may not be able to propose yet.
+    // A member that is not ready may not be able to propose yet. Term(0) allows any term.
     proposer.ProposeOwn(RequestKind::kAlarm, Buffer(), Term(0), {});
   }
   // Skip the flush scheduler while the store is faulty, because the scheduler deletes old WAL
@@ -309,7 +313,8 @@ void Components::RaiseCorruptAlarm(MemberId member) {
                       Responder::Calling(done));
 }
 
-// Publishing makes the member ready for clients, so every check that must precede serving is here:
+// A member publishes its name and client URLs through Raft, and is then ready for clients. So every
+// check that must precede serving is here:
 //   - The initial corruption check has passed, or clients could read a diverged store.
 //   - The Raft log has an entry of an elected leader. Published URLs count as proof that a member
 //     has run before, so a new member would otherwise be mistaken for an emptied one.

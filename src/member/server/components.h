@@ -101,6 +101,7 @@ class Components final : public watch::HeaderSource,
   void OnMembersChanged() override;
   void OnRemoved() override { housekeeper.OnRemoved(); }
   void OnStoreFailed(const Status& error) override { store_repair.OnFatalStoreError(error); }
+  // The faulty store's hashes would make the new store seem to differ from its peers too.
   void OnFaultyStoreReplaced() override { jobs.compaction_hashes().Clear(); }
 
   // ---- RepairHost

@@ -25,14 +25,19 @@ class PeerHost : public transport::Host {
   }
   bool Refuses(MemberId peer) const override { return member_.lineage_guard.Refuses(peer); }
 
-  // A message that is dropped on purpose yields true, because false reports a full queue. Streams
-  // that were opened before a peer's lineage was refused may still deliver its messages.
+  // A message that is dropped on purpose yields true, because false reports a full queue. Refuses()
+  // is true for a peer of another lineage, such as one that was left out of a restore. It could win
+  // an election and undo the restore, and streams that were opened before its refusal may still
+  // deliver its messages. CheckPeerMessage() drops what no correct member sends and what could
+  // crash this one, such as a term near 2^64.
   bool OnMessage(raft::Message message) override {
     if (Refuses(message.from) || !Accept(CheckPeerMessage(message), message.from)) {
       return true;
     }
     if (message.type == raft::MessageType::kProp) {
-      // One message can carry the proposals of many clients, so drop only the invalid entries.
+      // AdmitPeerProposal() keeps out an entry that would crash members when it is applied, and
+      // again at every restart. One message can carry the proposals of many clients, so drop only
+      // the invalid entries.
       size_t kept = 0;
       for (raft::Entry& entry : message.entries) {
         if (Accept(AdmitPeerProposal(c_.cluster, &entry), message.from)) {
@@ -85,7 +90,8 @@ class PeerHost : public transport::Host {
   // Handles a peer's report that this member was removed from the cluster. One report is not proof,
   // because a peer that was restarted with --force-new-cluster considers all other members removed.
   // This member accepts its removal only when the voters that have not reported the removal are too
-  // few to form a quorum. SplitGuard looks into the other case.
+  // few to form a quorum. If they are enough, the cluster may have split in two. SplitGuard then
+  // decides which side must stop.
   void OnRemoved(MemberId by) override {
     if (Refuses(by)) {
       // Ignore the report, because the peer belongs to another cluster, such as the cluster before a
@@ -116,6 +122,8 @@ class PeerHost : public transport::Host {
     const bool quorum_is_left = voters.size() >= quorum;
     const bool is_credible = refusing > 0 || c_.shared.repair.log() == LogPhase::kComplete;
     if (!quorum_is_left && is_credible) {
+      // A client may have asked this member for its own removal. It gets its response here, because
+      // the leader no longer tells a removed member that the entry has committed.
       member_.changes.OnRemovedByPeers();
       member_.housekeeper.OnRemoved();
     }
@@ -134,11 +142,11 @@ class PeerHost : public transport::Host {
  private:
   // Tells SplitGuard, which applies the rules against a split, that `peer` has turned this member
   // away. kExpelled means "you were removed", and kRejected means "our clusters differ". The peer's
-  // URLs come from the list that the transport dials, because the store's member list may lack it
-  // until the WAL is replayed. Suppose that the cluster was recovered while this member was down.
-  // If the first refusal were lost, the member could begin to serve before the second. It would
-  // then take that recovery for one that began beside a serving cluster, and would not give way to
-  // it.
+  // URLs come from the list that the transport dials. The store's member list may lack the peer
+  // until the WAL is replayed, and the first refusal would then be lost. That matters if the
+  // cluster was recovered while this member was down. The member could begin to serve before the
+  // second refusal. It would then conclude that the recovery began beside a serving cluster, and
+  // would not give way to it.
   void NoticeRefusal(MemberId peer, Contact contact) {
     const transport::Members dialed = member_.PeerMembers();
     const auto found = std::ranges::find(dialed.members, peer, &transport::PeerInfo::id);

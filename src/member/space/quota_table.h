@@ -3,8 +3,8 @@
 //
 // A change travels through the Raft log as the whole new table, inside a Range request. etcd
 // forwards, stores and skips such an entry. A member therefore lacks the changes that it applied
-// while it ran etcd, until another member repeats its table. A new kind of request would instead
-// stop any etcd member that joined later.
+// while it ran etcd, until another member proposes its own table again, which is called a
+// "repetition". A new kind of request would instead stop any etcd member that joined later.
 //
 // Invariants  I1 The table affects no other replicated state, and the state hash omits it. A member
 //                with an outdated table has therefore not diverged.

@@ -104,6 +104,7 @@ class Takeover {
       MS_RETURN_IF_ERROR(files_.RemoveTree(snap_));
       MS_RETURN_IF_ERROR(MoveDurably(files_, member::kSnapDir, new_member_, dir_.member));
     }
+    // Move etcd's segments to `kept_log_`, and the segments from `new_log_` into their place.
     MS_RETURN_IF_ERROR(SwapLogs(files_, dir_.wal, kept_log_));
     MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files_.List(new_member_));
     for (const std::string& name : names) {

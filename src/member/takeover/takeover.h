@@ -57,6 +57,8 @@ struct TakeoverTools {
 
 // Converts `options.data_dir` to Mainstay's format if it is an etcd data directory, or completes an
 // interrupted conversion. Does nothing if the directory is new or already belongs to Mainstay.
+// Mainstay does not serve keys of etcd's v2 API. By default they fail the takeover, so that they
+// are not lost unnoticed. With V2Data::kLeaveBehind, they stay only in etcd's files.
 Status TakeOverEtcdDir(const member::Options& options,
                        const TakeoverTools& tools,
                        V2Data v2_data = V2Data::kRefuse);

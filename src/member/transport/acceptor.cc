@@ -89,7 +89,8 @@ class Acceptor::MessageSink : public net::StreamSink {
   bool responded_ = false;
 };
 
-// Handles the requests of an EnvelopePoster. Each envelope is delivered as soon as it is complete.
+// Handles the POST requests in which a peer sends envelopes when its stream is broken. Each
+// envelope is delivered as soon as it is complete.
 class Acceptor::EnvelopeSink : public net::StreamSink {
  public:
   EnvelopeSink(Acceptor& acceptor, net::Stream& stream)
@@ -279,9 +280,10 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
   if (!theirs.empty() && theirs != HexId(cluster_.value())) {
     return Reject(stream, {kHttpPreconditionFailed, std::string(kClusterMismatch)});
   }
-  // Reject a sender of another lineage. The sender names its lineage in kLineageHeader. Skip the
-  // check if the header is missing, because etcd members and joining members do not send it. The
-  // paths of IsServedToAnyLineage() stay open, because members need them to compare their lineages.
+  // Reject a sender of another lineage, which has the same cluster ID but other data. The sender
+  // names its lineage in kLineageHeader. Skip the check if the header is missing, because etcd
+  // members and joining members do not send it. The paths of IsServedToAnyLineage() stay open,
+  // because members need them to compare their lineages.
   if (!head.headers.Get(kLineageHeader).empty() && !IsServedToAnyLineage(head.path)) {
     if (const Refusal refusal = AdmitLineage(head.headers); refusal.status != 0) {
       return Reject(stream, refusal);
@@ -331,9 +333,12 @@ Refusal Acceptor::Admit(const net::Headers& headers) {
   if (!same_cluster || links_->FindMember(SenderOf(headers)) == nullptr) {
     links_->context().host.OnUnknownCaller(PeerUrlsOf(headers), same_cluster);
   }
+  // Raft traffic from another cluster would mix two logs. An incompatible version is rejected too,
+  // as in etcd.
   if (const std::string_view refusal = CheckSender(headers, identity); !refusal.empty()) {
     return {kHttpPreconditionFailed, std::string(refusal)};
   }
+  // The link comes before the lineage check, which may have to call the sender for its member list.
   links_->AddRemote(SenderOf(headers), PeerUrlsOf(headers));
   return AdmitLineage(headers);
 }

@@ -35,6 +35,9 @@ class Links {
   const LinkContext& context() const { return context_; }
 
  private:
+  // Calls Link::Tick() periodically, which sends keepalive frames and detects silent streams.
+  // Without the frames, a peer's read timeout would close an idle stream. They are not Raft
+  // heartbeats.
   void ScheduleHeartbeat();
 
   const LinkContext& context_;

@@ -1,5 +1,14 @@
-// router.h explains the relay and its invariants I1 to I3. path_selector.h explains pings, the
-// search for a detour, and resting.
+// router.h explains the relay and its invariants I1 to I3. path_selector.h has the details of
+// pings, the search for a detour, and resting. The rules below use these results of PathSelector:
+//   - Responds(): the peer's pings are arriving right now, so some path works.
+//   - Silent(): the peer has not been heard for an election timeout, or three during congestion.
+//   - Troubled(): a stream in either direction has recently been silent or bypassed.
+//   - MayHaveLost(): the link is Troubled(), or a connection has just been lost or replaced.
+//   - Calm(): nothing has been wrong with the link for three election timeouts.
+//   - Searches(): the streams may be broken, so this tick's ping must try all paths.
+//   - HopChannel(): a working direct channel for one hop of relayed traffic, if there is one. It is
+//     never the stream for heartbeats, which relayed appends would delay.
+// Host::Refuses() is true for a peer that has failed its latest lineage check (I3).
 #include "member/transport/router.h"
 
 #include <algorithm>
@@ -25,7 +34,8 @@
 namespace mainstay::transport {
 namespace {
 
-// A padded ping exposes a wrong MTU (PathSelector::Pads()), so it is larger than a jumbo frame.
+// With a wrong MTU, a channel passes small pings but no entries, so the traffic would return to it
+// and get stuck again. A padded ping exposes that. It is larger than a jumbo frame.
 constexpr std::array<char, 10'000> kPingPadding{};
 // Bounds the work and the memory for parsing a header. A real one is far smaller.
 constexpr size_t kEnvelopeHeaderBytesMax = 64 << 10;
@@ -99,7 +109,7 @@ member::Report ReadReport(const PeerReport& in) {
                     .index_budget = in.index_budget() > 0 ? in.index_budget() : member::kNoLimit}};
 }
 
-// Returns true if Raft passes on messages of this type in the name of another member.
+// Returns true if a follower passes messages of this type on to the leader with `from` unchanged.
 bool IsSentForOthers(raft::MessageType type) {
   using enum raft::MessageType;
   return type == kProp || type == kReadIndex || type == kTransferLeader;
@@ -173,11 +183,14 @@ class Router final : public Peers, private Host {
       paths.CountBytes(Path::Direct(channel), bytes);
     });
   }
-  // A snapshot is sent as fast as its link allows, so it always counts as congestion.
+  // A snapshot is sent as fast as its link allows, so it always counts as congestion. During
+  // congestion, a path may be silent for longer, because a detour would only add more traffic.
   void OnSnapshotData() override {
     MutexLock lock(mu_);
     queue_seen_at_ = tick_;
   }
+  // The network then waits longer before it replaces a silent stream. A new one would make Raft
+  // send the queued data again, and make the congestion worse.
   bool Congested(MemberId id) const override {
     MutexLock lock(mu_);
     const auto peer = peers_.find(id);
@@ -200,6 +213,7 @@ class Router final : public Peers, private Host {
     WithPaths(id, [](PathSelector& paths) { paths.OnInterrupted(); });
     host_->OnConnected(id);
   }
+  // The peer's process is gone, so its last pings must not keep it active or attract calls.
   void OnDisconnected(MemberId id) override {
     WithPaths(id, [](PathSelector& paths) { paths.OnRefused(); });
     host_->OnDisconnected(id);
@@ -355,7 +369,8 @@ member::LatestReport Router::ReportOf(MemberId id) const {
 
 // ---- Sending
 
-// Addresses `header`, and adds an envelope to `out`. Adds none if the relay is out of reach.
+// Addresses `header`, and adds an envelope to `out`. Adds none if the relay is out of reach. The
+// payload is then lost, as it would be on a broken link.
 void Router::Pack(const Peer& to, Path path, EnvelopeHeader& header, Buffer payload, Output& out) {
   MS_CHECK(!path.relayed() || path.via != to.id);  // A relay is a third member.
   const Peer* const hop = path.relayed() ? Find(path.via) : &to;
@@ -710,7 +725,8 @@ bool Router::Deliver(MemberId origin, const Buffer& payload) {
 // are sent once, in an envelope or over HTTP, because it may not be safe to execute them twice.
 void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
   if (kStoreRoute.Matches(call.path)) {
-    // A snapshot cannot take a detour, so the caller must find a member that it reaches directly.
+    // This call asks `to` for a copy of its store, which arrives as a snapshot. A snapshot cannot
+    // take a detour, so the caller must find a member that it reaches directly.
     return p_.network.SendCall(to, std::move(call), timeout, std::move(done));
   }
   const bool renews = kLeaseRenewRoute.Matches(call.path);
@@ -872,6 +888,8 @@ std::unique_ptr<Peers> NewRouter(RouterParams params) {
 
 std::optional<raft::Message> MessageSentIn(const raft::Message& envelope) {
   EnvelopeHeader header;
+  // Pings, requests and responses have a content in the header, and a Raft message has none. On the
+  // second hop, `from` is the relay and differs from the origin.
   if (envelope.payload.empty() || !wire::Parse(envelope.extension.view(), &header) ||
       header.content_case() != EnvelopeHeader::CONTENT_NOT_SET ||
       MemberId(header.origin()) != envelope.from) {
