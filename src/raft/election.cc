@@ -11,8 +11,10 @@
 namespace mainstay::raft {
 
 void Core::TickFollower() {
-  // The delay only lets other members go first. Once this member campaigns, they have had their
-  // turn.
+  // The driver gives a `campaign_delay_` to a member that would make a poor leader, for example one
+  // that is unfit or has just handed over (member/control/placement.cc). If it won, a second leader
+  // change would follow. The delay only lets other members go first. Once this member campaigns,
+  // they have had their turn.
   const int delay = role_ == Role::kFollower ? campaign_delay_ : 0;
   // Cap the counter at the longest possible timeout, so that it cannot overflow.
   election_elapsed_ = std::min(election_elapsed_ + 1, 2 * options_.election_ticks + delay);
@@ -100,7 +102,8 @@ void Core::RequestVotes() {
     request.term = pre_vote ? term_.Next() : term_;
     request.index = last.index;
     request.log_term = last.term;
-    // Name the holder, so that a displaced directory learns of its loss (see ShowsLostPlace()).
+    // Name the directory that holds the voter's place. If the voter runs on another directory, it
+    // learns that its votes no longer count (see ShowsLostPlace()).
     request.to_directory = RecordedPlace(id).value_or(Place()).directory;
     if (campaign_is_transfer_) {
       request.context = Buffer::Static(kCampaignTransfer);
@@ -116,7 +119,7 @@ void Core::RequestVotes() {
 
 // Handles the vote request of another candidate of the same term. If the remaining voters are down,
 // neither candidate can win. The one with the better log, or else the lower ID, tries again soon:
-// the rival can vote for it, and if both tried, they would split the vote again. The wait lets the
+// the other can vote for it, and if both tried, they would split the vote again. The wait lets the
 // current election finish first. It includes `campaign_delay_`, which TickFollower() adds only for
 // a follower.
 void Core::ResolveSplitVote(const Message& rival) {
@@ -149,6 +152,10 @@ void Core::HandleVoteRequest(const Message& message) {
   // entries (Leader Completeness, Raft paper 5.4.1).
   bool up_to_date = log_.IsUpToDate({message.log_term, message.index});
   MS_PLANT(kIgnoreUpToDate, up_to_date = true);
+  // MayVoteFor() (places.cc) keeps a directory that has forgotten its votes from deciding an
+  // election, which could give a term two leaders. It refuses a candidate that lacks its place,
+  // because a candidate always counts its own vote. A recovering member also refuses an etcd
+  // candidate, which knows no places and would count the vote.
   if (!free_to_vote || !up_to_date || !MayVoteFor(message)) {
     // A rejection promises nothing, so it need not wait for the WAL.
     response.reject = true;
@@ -164,8 +171,9 @@ void Core::HandleVoteRequest(const Message& message) {
       EraseMember(&rivals, leader_);
       CampaignWithin(1, rivals);
     } else if (role_ == Role::kCandidate && !pre_vote && options_.pre_vote) {
-      // The early retry is harmless only as a pre-vote. A real vote would depose a rival that has
-      // won after all. A rival's pre-vote shows no split, because it takes no votes away.
+      // The early retry is harmless only as a pre-vote. A real vote would depose the other
+      // candidate if that has won after all. A pre-vote request from another member shows no split,
+      // because it takes no votes away.
       ResolveSplitVote(message);
     }
     return;
@@ -255,8 +263,9 @@ void Core::ReportDisconnected(MemberId peer) {
     return;
   }
   // The leader's process is probably gone, so waiting for the election timeout would only prolong
-  // the outage. If it is alive, it will probe, and the probe must get a response (see
-  // HandleAppend()).
+  // the outage. `leader_lost_` stops this member from ignoring vote requests for that leader's sake
+  // (see InLease()). If the leader is alive, it will probe with an append message. Clearing
+  // `acknowledged_` ensures a response, which HandleAppend() omits if it would repeat the last one.
   leader_lost_ = true;
   acknowledged_ = {};
   Voters others = config_.voters;
@@ -264,6 +273,9 @@ void Core::ReportDisconnected(MemberId peer) {
   CampaignWithin(1, others);
 }
 
+// The driver calls this after startup, once a majority is connected and if it has not seen a leader
+// yet. A cluster that starts as a whole would otherwise be without a leader for a full election
+// timeout.
 void Core::ShortenElectionTimeout() {
   if (role_ == Role::kFollower && leader_ == kNoMember) {
     // Three ticks leave time for an existing leader's heartbeat, which restores the normal timeout.
@@ -271,9 +283,10 @@ void Core::ShortenElectionTimeout() {
   }
 }
 
-// Shortens the election timeout so that this member campaigns within `ticks` ticks. To avoid split
-// votes, the member waits two more ticks for each member of `rivals` that has a lower ID. The ticks
-// of two members are not aligned, so a difference of one tick could be no time at all.
+// Shortens the election timeout so that this member campaigns within `ticks` ticks. `rivals` are
+// the voters that may do the same now, sorted by ID. To avoid split votes, the member waits two
+// more ticks for each member of `rivals` that has a lower ID. The ticks of two members are not
+// aligned, so a difference of one tick could be no time at all.
 void Core::CampaignWithin(int ticks, const Voters& rivals) {
   const auto rank = std::lower_bound(rivals.begin(), rivals.end(), options_.id) - rivals.begin();
   const int soon = election_elapsed_ + ticks + 2 * static_cast<int>(rank);

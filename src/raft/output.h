@@ -32,7 +32,8 @@ struct Proposal {
   Buffer data{};
   // For a configuration change, the applied index at which the proposer found it safe, or 0 if it
   // is unconditional. The leader drops the change if the configuration may have changed after that
-  // index. An etcd leader ignores the value.
+  // index. Otherwise two removals that are each safe alone could together cost the quorum. An etcd
+  // leader ignores the value.
   Index checked_at{};
 };
 
@@ -108,6 +109,8 @@ enum class Conflict : uint8_t {
   kHistoryDiffers,  // The leader's log contradicts entries that this member has committed.
   kTwoLeaders,      // Another member is the leader of the same term.
   // This member has lost data, and its leader cannot tell it from the directory that it replaces.
+  // That leader would count it at once, although it may have forgotten a vote (see
+  // Core::MayFollow()).
   kLeaderLacksPlaces,
 };
 
@@ -170,9 +173,13 @@ struct InitialState {
 struct CoreOptions {
   MemberId id{};
   DirectoryId directory = 0;  // See places.cc. With 0, the member records no places, like etcd.
-  // Returns true if the given member has served clients, according to the applied entries. A leader
-  // asks before it records a place (see Core::MayRecordFirstDirectory()).
+  // Returns true if the given member has served clients, according to the applied entries. With two
+  // voters, a leader records the other's place only after that. A first join that fails and is
+  // retried with an empty directory would otherwise cost the quorum (see
+  // Core::MayRecordFirstDirectory()).
   std::function<bool(MemberId)> has_served = [](MemberId) { return true; };
+  // The election timeout and the heartbeat interval. The defaults have etcd's ratio, with which
+  // several lost heartbeats in a row cause no election.
   int election_ticks = 10;
   int heartbeat_ticks = 1;
   // Seeds the random election timeouts and the IDs of ReadIndex requests. Use a different seed at
@@ -200,19 +207,21 @@ struct CoreOptions {
   // spare a lagging follower more reads from the WAL, at the cost of memory.
   size_t tail_bytes_max = 4 << 20;
   // The maximum total size of the entries that Core has handed out in Output::committed and that
-  // are not applied yet. Further committed entries wait in memory. If those waiting entries also
-  // exceed this size, Core evicts some and later reads them back from the WAL.
+  // are not applied yet. The limit keeps a slow store's queue from using up the memory. Further
+  // committed entries wait in memory. If those waiting entries also exceed this size, Core evicts
+  // some and later reads them back from the WAL.
   size_t apply_bytes_max = 64 << 20;
-  // If true, a committed entry may be applied before it is durable in this member's WAL. Applying
-  // early is safe because a committed entry never changes.
+  // If true, a committed entry may be applied before it is durable in this member's WAL. Replies
+  // then need not wait for this member's own sync. Applying early is safe because a committed entry
+  // never changes.
   //
   // After a crash, the store may then contain entries that the WAL lacks. In that case, the caller
   // must start as if it had just installed a snapshot. It sets InitialState::compacted to the
   // store's last applied entry, passes no entries, and restarts the WAL after that entry.
   bool apply_before_persisted = false;
   // The disk counts as stalled once a WAL sync has been pending for this many ticks. A member with
-  // a stalled disk does not campaign. Whether a leader with a stalled disk hands over is up to the
-  // driver. 0 disables the check.
+  // a stalled disk does not campaign, because it could not sync its term or its entries. Whether a
+  // leader with a stalled disk hands over is up to the driver. 0 disables the check.
   int disk_stall_ticks = 0;
 };
 
@@ -220,7 +229,9 @@ struct CoreOptions {
 struct PeerStatus {
   MemberId id{};
   bool is_learner = false;
-  // True if the directory that holds the place has responded within 1.5 election timeouts or less.
+  // True if the directory that holds the place has responded since the last quorum check. An
+  // earlier response still counts for half an election timeout after that check, so that a healthy
+  // follower does not look silent just after it.
   bool recent_active = false;
   const char* state = "probe";  // One of "probe", "replicate" and "snapshot".
   Index match{};

@@ -75,7 +75,8 @@ bool Core::HoldsPlace(MemberId id, const Directory& directory) const {
   // A reserved place counts if its directory has applied the assignment already. Suppose that
   // leader A commits the assignment to B' and dies before C learns of that. Unless C counts B', the
   // two cannot elect a leader. The directory's configuration must be newer than this member's,
-  // because a former holder may still report kPlaced from before it lost the place.
+  // because a former holder may still report kPlaced from before it lost the place. (`as_of` and
+  // `config_index_` are the log indexes of the two configurations.)
   const bool knows_of_assignment = directory.as_of > config_index_;
   return place->directory == directory.id && (!place->reserved || knows_of_assignment);
 }
@@ -194,7 +195,8 @@ Progress* Core::AcceptResponse(const Message& response) {
   if (has_responded && progress->directory.id != response.directory.id) {
     // B and B' can run at once on two hosts. If each response of B' reset the Progress, the
     // acknowledgments of B would keep getting lost, and B' would take the place of a healthy
-    // member.
+    // member. `recent_active` is cleared at each quorum check, so `was_active` keeps B from looking
+    // silent just after one.
     const bool holder_is_active = (progress->recent_active || progress->was_active) &&
                                   HoldsPlace(response.from, progress->directory);
     if (holder_is_active && !HoldsPlace(response.from, response.directory)) {
@@ -203,7 +205,8 @@ Progress* Core::AcceptResponse(const Message& response) {
     // I4: With the match index of B, B' would count for entries that it does not have.
     *progress = NewProgress();
   }
-  // The goal stays fixed. Under steady writes, a directory might never reach the current commit
+  // `catch_up_to` is the index that a new directory must acknowledge before it gets a reservation.
+  // It stays fixed, because under steady writes a directory might never reach the current commit
   // index.
   progress->catch_up_to = progress->catch_up_to.value_or(log_.committed());
   progress->recent_active = true;
@@ -268,6 +271,7 @@ std::optional<Place> Core::NextPlace(MemberId id, const Progress& progress) cons
 }
 
 void Core::MaybeChangePlaces() {
+  // A leader without a directory ID records no places, like etcd.
   const bool records_places = role_ == Role::kLeader && options_.directory != 0;
   const bool change_is_pending = pending_conf_index_ > log_.applied();  // I5
   if (!records_places || change_is_pending) {

@@ -1,6 +1,7 @@
 // A full store refuses ordinary puts, but Kubernetes fails unless it can renew its Leases and
-// delete objects. These vital writes use the reserve, which is space on top of the limit. Each
-// VitalKind has its own part of it, and ReservePart is the account of one part on one member.
+// delete objects. These vital writes use the reserve, which is space on top of the limit. Each kind
+// of vital write (VitalKind, such as renewals or deletion steps) has its own part of it, so that a
+// flood of one kind cannot stop the others. ReservePart is the account of one part on one member.
 //
 // A write takes two kinds of space. Its "history" is the part that only replaces the key's previous
 // version, and that a compaction gives back. Its "growth" is what it adds to the live data, which
@@ -44,7 +45,8 @@ class ReservePart {
   int64_t ReleasableBytes(int64_t grown) const;
   // Returns the revision of the oldest write. REQUIRES: ReleasableBytes() > 0.
   int64_t oldest_revision() const { return writes_.front().revision; }
-  // Returns the revision whose compaction gives back half of the writes.
+  // Returns the revision whose compaction gives back half of the writes. Compacting no further
+  // leaves the newest history to the watchers.
   // REQUIRES: ReleasableBytes() > 0.
   int64_t median_revision() const { return writes_[writes_.size() / 2].revision; }
 

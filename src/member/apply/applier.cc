@@ -90,6 +90,8 @@ bool Applier::RunOnce() {
   // that the Raft core already has must be finished first. After a fatal error, the last batch may
   // be unwritten.
   if (!c_.shared.repair.may_lead_and_apply() && !conf_wait_ && !c_.shared.fatal.raised()) {
+    // An entry that waits for disk space is parked too. If it kept asking for that space, the
+    // member would keep reporting a full disk.
     expansion_.StopWaiting();
     return Park() || any;
   }
@@ -202,9 +204,10 @@ void Applier::StartOfTerm(Term term) {
     const lease::Time grace = std::max(c_.options.deposed_leader_max(), Leadership::kSilenceMax);
     p_.state.lessor.Promote(term, saw_other_voters_ ? grace : lease::Time(0), c_.clock.Now());
   }
-  // A hint tells the next leader the remaining TTL of a lease (docs/internals/leases.md). The new
-  // leader renews leases without clearing the hints of its predecessor. If this member kept them
-  // and became the leader later, it would expire a renewed lease too early.
+  // A hint is the remaining TTL of a lease, which a leader passes to its followers so that a leader
+  // change does not restart the TTL (docs/internals/leases.md). The new leader renews leases
+  // without clearing the hints of its predecessor. If this member kept them and became the leader
+  // later, it would expire a renewed lease too early.
   p_.state.lessor.DropHints();
 }
 
@@ -272,6 +275,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
     return false;
   }
   if (decoded && entry.kind == static_cast<uint32_t>(RequestKind::kClusterMemberAttrSet)) {
+    // The lineage ID must be saved before this entry takes effect (see ApplyEvents).
     listener_.BeforePublish(item.entry.data.view());
   }
   if (decoded) {
@@ -288,6 +292,8 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   const MonoTime start = c_.clock.Now();
   ApplyEffects effects;
   const int64_t revision_before = p_.state.store.revision();
+  // A malformed entry is skipped. All members have the same bytes, so a fatal error would stop them
+  // all, and again after every restart.
   Reply reply =
       decoded ? p_.state.Apply(entry, index, start, batch_, &effects) : SkipMalformed(entry, index);
   if (expansion_.waiting()) {
@@ -331,6 +337,8 @@ void Applier::FollowUp(ApplyEffects& effects, MonoTime start, std::chrono::nanos
   if (effects.compaction) {
     compactions_begun_.push_back(*std::move(effects.compaction));
     metrics_.index_compaction_pause_ms.Observe(Seconds(took) * 1000);
+    // A request that finds the previous compaction still running shows that compactions are behind.
+    // They then get more of the applier's time, or the store would fill up.
     compaction_pace_.OnRequest(start, compacting_);
     TrackCompaction(start);
   }

@@ -160,6 +160,8 @@ class Applier : public Task {
   // Moves the store, users, leases and members out of `prepared`, and makes them visible to
   // readers.
   void AdoptState(PreparedStore& prepared);
+  // Park() replaces the main loop while a faulty store waits for its replacement, and moves the
+  // committed entries to `parked_`. Unpark() queues them again for the new store.
   bool Park();
   void Unpark();
 
@@ -190,6 +192,8 @@ class Applier : public Task {
   Params p_;
   std::atomic<bool> is_learner_{false};
   ApplyMetrics metrics_;
+  // Delays the news that a lease is gone until readers see that its keys are gone too (I5). A
+  // client could otherwise hear that a lock's lease has ended, and still find the lock held.
   RevocationBarrier revocations_;
 
   // ---- Used only on the apply thread
@@ -197,6 +201,9 @@ class Applier : public Task {
   std::vector<ApplyItem> popped_;
   std::deque<ApplyItem> pending_;
   std::optional<ConfWait> conf_wait_;
+  // Holds back an entry that writes far more than its own size, such as a range delete, until the
+  // disk has space for it. A committed entry cannot be refused, so the failed write would otherwise
+  // stop the member, and again after every restart.
   ExpansionGuard expansion_{c_, p_.stores, p_.state.store};
   // The last entry applied. Its changes may still be in `batch_` and not yet in the backend.
   raft::EntryId last_;

@@ -10,7 +10,7 @@
 
 namespace mainstay::member {
 
-// Whether a member supports a feature or a route. The values are in ascending order.
+// Whether a member supports a feature or a route.
 enum class Support : uint8_t { kNo, kUnknown, kYes };
 
 // One member's response, or the error if the member did not respond.

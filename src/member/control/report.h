@@ -38,14 +38,16 @@ struct Fitness {
 // A member's limits, and its settings for emergency compaction.
 struct SpaceLimits {
   int64_t quota_bytes = kNoLimit;
-  // See the fields of DiskPlan that have the same names. `current_disk_limit` is 0 while the member
-  // takes or applies no entries for lack of space, so that no full leader hands over to it.
+  // These come from the DiskPlan. `disk_limit` is the largest store that the disk can hold, and
+  // `put_cost_max` is the cost of the largest put that can fit. `current_disk_limit` is like
+  // `disk_limit`, but follows a loss of capacity at once. It is 0 while the member takes or applies
+  // no entries for lack of space, so that no full leader hands over to it.
   int64_t disk_limit = kNoLimit, current_disk_limit = kNoLimit, put_cost_max = kNoLimit;
   Span retention{0};  // The member's --emergency-compaction-retention.
   // Why the member forbids emergency compactions, or empty if it allows them. The text continues a
   // sentence that begins with the member's name.
   std::string objection{};
-  int64_t index_budget = kNoLimit;  // See Budgets::index_bytes.
+  int64_t index_budget = kNoLimit;  // The memory that its key index and its leases may use.
 };
 
 struct Report {
@@ -61,6 +63,7 @@ struct LatestReport {
   // It is unset before the first report, and with `runs_etcd`.
   std::optional<Report> report{};
   // True if `report` is at most a few election timeouts old. Only then does its free space count.
+  // An old report could show a member as full long after it has freed space, or the reverse.
   bool recent = false;
   // True if the member has opened a stream without Mainstay's headers. Silence never sets this
   // field, because a Mainstay member that is down is silent too.

@@ -40,7 +40,8 @@ class DurableLog {
   virtual Status Restart(const raft::SnapshotMeta& meta, const raft::HardState& state) = 0;
   // Allows the segments that contain only entries below `index` to be deleted.
   virtual Status Release(Index index) = 0;
-  // Sets whether the log takes as little disk space as possible. See wal::Writer::SaveSpace().
+  // Sets whether the log takes as little disk space as possible. Its segments are then smaller and
+  // not preallocated, and Release() keeps none for the sake of --max-wals.
   virtual Status SaveSpace(bool /*saves*/) { return absl::OkStatus(); }
   // Returns entries from the index range [from, to), which must have been synced. The result is
   // limited to `bytes_max` bytes of payload, but always has at least one entry. Unlike the other
@@ -58,9 +59,10 @@ struct RecoveredLog {
   // record was written.
   Index stored;
   raft::HardState hard_state;
-  raft::EntryId compacted;            // The entry just before the first element of `entries`.
-  std::vector<raft::Entry> entries;   // The recovered entries, with consecutive indexes.
-  bool has_surplus_segments = false;  // True if the WAL has more segments than --max-wals.
+  raft::EntryId compacted;           // The entry just before the first element of `entries`.
+  std::vector<raft::Entry> entries;  // The recovered entries, with consecutive indexes.
+  // True if the WAL has more segments than --max-wals. Startup then releases the old ones.
+  bool has_surplus_segments = false;
   // The `entries` up to this index lack their data, except for configuration changes, because it is
   // too large to hold in memory. They are all committed.
   Index unloaded_to;

@@ -55,7 +55,9 @@ class StampSender {
   struct Stamped {
     uint64_t id;  // The ID of the waiting request.
     raft::Proposal proposal;
-    Term only_term;  // See PendingProposal::only_term.
+    // If not 0, this member may append the proposal only as the leader of that term, and never
+    // forwards it. A lease expiry, for example, would be outdated under another leader.
+    Term only_term;
     Term term;
     uint64_t sequence;  // 0 if this member has appended the proposal itself.
     MonoTime sent;
@@ -97,7 +99,8 @@ class StampSender {
   // Returns when the oldest proposal that the leader has not acknowledged was first sent, or
   // kNever. The value is as of the last Tick().
   MonoTime undelivered_since() const { return undelivered_since_; }
-  // Returns true if a proposal of an earlier term has neither committed nor been proven lost.
+  // Returns true if a proposal of an earlier term has neither committed nor been proven lost. Such
+  // proposals still count toward the write window, because they will commit or be repeated.
   bool awaits_proof() const { return !stamped_.empty() && stamped_.front().term < c_.core.term(); }
 
  private:

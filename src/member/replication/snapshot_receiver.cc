@@ -33,6 +33,7 @@ class SnapshotReceiver::ArrivalSink : public transport::SnapshotSink {
   ArrivalSink(SnapshotReceiver& to, Arrival arrival)
       : to_(to), arrival_(std::make_shared<Arrival>(std::move(arrival))) {}
   ~ArrivalSink() override {
+    // If another snapshot has superseded this one, `arriving_` belongs to that one.
     if (current()) {
       to_.arriving_.store(0);
     }
@@ -197,7 +198,8 @@ Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes)
                kSnapshotReserveBytesMax);
   const Status space = CheckFreeSpace(prepare_.files, member_dir, bytes, reserve);
   if (!space.ok()) {
-    // Ask the member to free space, so that the leader's next snapshot may fit.
+    // Ask the member to free space, so that the leader's next snapshot may fit. The member cannot
+    // catch up without it, so the ballast may be used too.
     c_.shared.disk.Want(static_cast<int64_t>(bytes + reserve));
     c_.shared.disk.needs_ballast.store(true);
     const uint64_t index = arrival.message.snapshot->meta.index.value();
@@ -205,6 +207,7 @@ Status SnapshotReceiver::EnsureFreeSpace(const Arrival& arrival, uint64_t bytes)
     // then is StoreRepair told, because its remedy is to give up the current store.
     if (std::exchange(last_without_space_, index) > c_.shared.applied_index.load()) {
       c_.shared.disk.oversized_snapshot.store(index);
+      // StoreRepair judges by the free space as it was before this snapshot took any.
       c_.shared.disk.free_before_snapshot.store(free_before_);
     }
   }

@@ -3,7 +3,8 @@
 //
 // Threads     It is not thread-safe. Only the raft thread uses it.
 // Limits      The table has no limit of its own. Every waiter was admitted through a bounded queue
-//             and is removed at its deadline.
+//             and is removed at its deadline at the latest. Proposer gives every request a
+//             deadline, so no waiter in the table keeps the default kNever.
 #pragma once
 
 #include <cstdint>
@@ -33,8 +34,11 @@ struct Waiter {
   MonoTime appended{0}, committed{0};
   // The number under which the WriteWindow tracks this write, or 0 if it does not track it.
   uint64_t sequence = 0;
-  uint64_t connection = 0;                      // A copy of PendingProposal::connection.
-  std::shared_ptr<const void> space_hold = {};  // See Admission::hold.
+  // Identifies the client's connection, for fair scheduling. It is 0 for the member's own requests.
+  uint64_t connection = 0;
+  // While this exists, the space rules count the write as unfinished. Concurrent writes could
+  // otherwise each pass a limit that they exceed together (see Admission::hold).
+  std::shared_ptr<const void> space_hold = {};
 };
 
 class WaitTable {
@@ -54,8 +58,8 @@ class WaitTable {
   void TakeExpired(MonoTime now, std::vector<Waiter>* out);
   // Moves all waiters to `out`, in the order of their IDs.
   void TakeAll(std::vector<Waiter>* out) { TakeProposedBefore(kNever, out); }
-  // Moves the waiters that were proposed before `time` to `out`, in the order of their IDs. This scans
-  // the whole table.
+  // Moves the waiters that were proposed before `time` to `out`, in the order of their IDs. It
+  // serves to fail the requests that a leader change has probably lost. This scans the whole table.
   void TakeProposedBefore(MonoTime time, std::vector<Waiter>* out);
   // Returns the earliest deadline, or kNever if no waiter has one.
   MonoTime next_deadline() const { return deadlines_.empty() ? kNever : deadlines_.begin()->first; }

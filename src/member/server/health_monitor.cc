@@ -78,8 +78,8 @@ bool HealthMonitor::serving() const {
   const bool can_apply = !c_.shared.fatal.raised() && !c_.shared.disk.verdict.Get().full &&
                          c_.shared.repair.store_ok();
   // A member is suspect when a stall has just begun or keeps returning, and degraded once a stall
-  // has lasted for Options::lasting_stall(). A suspect member still serves. Otherwise one short
-  // stall could make all members unready.
+  // has lasted for Options::lasting_stall(), or if it lags while all its links lose packets. A
+  // suspect member still serves. Otherwise one short stall could make all members unready.
   return can_apply && c_.shared.health.condition() < Condition::kDegraded;
 }
 

@@ -23,14 +23,18 @@ class HealthMonitor : private WorkPool {
 
   // Publishes the verdict of one tick.
   void Publish(const HealthVerdict& verdict);
-  // Implements Server::OnNotServing().
+  // Sets the function that directs the clients away. Publish() calls it when serving() has become
+  // false.
   void OnNotServing(absl::AnyInvocable<void()> then) { not_serving_ = std::move(then); }
-  // Returns Context::pool in a form whose jobs count toward Stage::kWatches.
+  // Returns Context::pool in a form whose jobs count toward Stage::kWatches. Reads that hang on the
+  // disk then show as a stall.
   WorkPool& read_pool() { return *this; }
 
-  // These return the fields of HealthInfo that have the same names.
+  // Returns false if clients should use another member.
   bool serving() const;
+  // Returns true if a local stall has lasted so long that the process should be restarted.
   bool hung() const { return hung_; }
+  // Returns the current stall as a phrase that continues the member's name, or an empty string.
   std::string stall() const;
 
  private:

@@ -39,7 +39,8 @@ bool IsValidRequest(const membership::Cluster& cluster, const DecodedEntry& entr
       return mvcc::DecodePut(entry.request, &put) && mvcc::CheckPut(put) == Error::kOk;
     }
     case RequestKind::kTxn: {
-      // --max-txn-ops is not enforced, because the proposer's flag may differ from this member's.
+      // etcd panics when it applies some of the transactions that CheckTxn() refuses. --max-txn-ops
+      // is not enforced, because the proposer's flag may differ from this member's.
       mvcc::TxnRequest txn;
       return mvcc::DecodeTxn(entry.request, &txn) && mvcc::CheckTxn(txn, SIZE_MAX) == Error::kOk;
     }
@@ -94,6 +95,7 @@ Status AdmitConfChange(const membership::Cluster& cluster, raft::Entry* entry) {
     // A cluster without a voter could never commit again.
     return InvalidArgument("the ConfChange removes the only voter");
   }
+  // Only what was decoded and checked here reaches the log, whatever else the peer's bytes held.
   entry->data = raft::EncodeConfChange(*change);
   return absl::OkStatus();
 }
@@ -128,6 +130,7 @@ Status CheckPeerMessage(const raft::Message& message) {
     if (entry.data.size() > kPeerEntryBytesMax) {
       return InvalidArgument("an entry is too large for the WAL");
     }
+    // The applier stops the member at a configuration change that it cannot decode.
     if (entry.is_conf_change() && !raft::DecodeChangeOf(entry).ok()) {
       return InvalidArgument("a configuration change is malformed");
     }

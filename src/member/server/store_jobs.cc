@@ -36,6 +36,7 @@ constexpr int64_t kEntriesToHashMax = 1'000'000;
 
 }  // namespace
 
+// The histograms have etcd's buckets, so that its dashboards keep working.
 StoreJobs::StoreJobs(const Context& context, StoreRegistry& stores, const mvcc::Store& store)
     : c_(context),
       stores_(stores),
@@ -124,6 +125,7 @@ void StoreJobs::StartBackgroundJob(std::atomic<MonoTime>& next,
     next = failed ? c_.clock.Now() + pause : MonoTime(0);
   });
   if (!taken) {
+    // The pool is full, so try again at the next tick.
     next = now;
   }
 }
@@ -176,7 +178,8 @@ Status StoreJobs::CollectForSpace(Canceled& canceled) {
   Status status =
       mvcc::CollectGarbage(*stores_.backend(), /*everything=*/true, WorkControl(canceled));
   if (absl::IsResourceExhausted(status)) {
-    // A collection copies the live values before it frees anything. Ask for the ballast's space.
+    // A collection copies the live values before it frees anything. On a full disk it can therefore
+    // proceed only with the ballast's space.
     c_.shared.disk.needs_ballast.store(true);
   }
   c_.shared.disk.collecting.store(false);
@@ -308,6 +311,8 @@ void StoreJobs::HashKv(int64_t revision, Responder responder) {
     // store.
     if (const auto stored = compaction_hashes_.Find(revision)) {
       Reply reply = CurrentReply(c_.shared, *stored);
+      // The revision in SharedState is updated after the hash job has been started, so it could
+      // still be below the hashed revision.
       reply.revision = store_.View().revision();
       return reply;
     }

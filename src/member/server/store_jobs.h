@@ -43,13 +43,14 @@ class StoreJobs {
   void Hash(Responder responder);
   void HashKv(int64_t revision, Responder responder);
   // Computes the hash of the store at a compaction, and saves it for later comparison with other
-  // members. The compaction deletes no data until the hash is done. Does nothing if too much
-  // hashing for earlier compactions is still pending.
+  // members. The compaction deletes no data until the hash is done. Does nothing if no hash is due
+  // (see IsHashDue()), or if too much hashing for earlier compactions is still pending.
   void HashCompaction(CompactionBegun begun);
   // Starts the background jobs that are due. One job saves the key index to disk, and the other
   // garbage collects the files that hold values. Called about once per second.
   void Tick(MonoTime now);
   // Cancels the running jobs, waits for them to exit, and fails all pending requests with kStopped.
+  // A job of HashCompaction() is canceled too, but only the owner of the pool waits for it.
   void Stop();
   // Saves the in-memory key index to disk to speed up the next startup. Does nothing if the saved
   // index is nearly current. Blocks the calling thread, and gives up after five seconds.
