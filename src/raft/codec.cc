@@ -127,7 +127,7 @@ void WriteMessage(ChainWriter* out, const Message& message) {
   AppendVarintField(text, field::message::kReject, message.reject ? 1 : 0);
   AppendVarintField(text, field::message::kRejectHint, message.reject_hint.value());
   AppendData(text, field::message::kContext, message.context.view());
-  // Only Mainstay has the remaining fields. etcd skips them.
+  // Only Mainstay has the remaining fields, which Message in types.h describes. etcd skips them.
   AppendVarintField(text, field::message::kDirectory, message.directory.id);
   AppendVarintField(text, field::message::kStanding,
                     static_cast<uint64_t>(message.directory.standing));

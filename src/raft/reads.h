@@ -59,8 +59,10 @@ class ReadRounds {
   bool waiting() const { return !tokens_.empty() || !remotes_.empty(); }
   // Returns the rounds in progress, oldest first.
   const std::deque<ReadRound>& rounds() const { return rounds_; }
+  // Returns the number of local and forwarded reads that are queued or in a round.
   size_t pending() const;
-  // Returns the newest ID, and the number of ticks since it was issued.
+  // Returns the newest ID, and the number of ticks since it was issued. A follower repeats its
+  // request when that age shows that the request or its response may be lost.
   uint64_t last_id() const { return last_id_; }
   int64_t age_ticks() const { return age_ticks_; }
   void Tick() { ++age_ticks_; }
@@ -76,7 +78,9 @@ class ReadRounds {
   // Starts a round with a new ID for all queued reads. On a leader, `index` is the current commit
   // index. REQUIRES: ready().
   void Start(Index index);
-  // Issues a new ID without a new round. Earlier IDs stay valid.
+  // Issues a new ID without a new round, for a follower that repeats its request. Before version
+  // 3.7, an etcd leader would take late responses to a repeated ID as a confirmation of the new
+  // request. Earlier IDs stay valid, so that a late answer still counts.
   void NextId();
   // Returns for how many of the oldest rounds a response with `context` counts.
   size_t CoveredBy(const Buffer& context) const;

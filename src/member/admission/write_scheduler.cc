@@ -225,6 +225,7 @@ void WriteScheduler::OnCommitted(const Waiter& waiter, Index index, MonoTime now
     return;
   }
   window_.OnCommitted(waiter.sequence, index);
+  // A client that sends one write at a time is quiet too. That shows only when its writes commit.
   if (quiet_[waiter.connection % quiet_.size()].OnCommitted(waiter.started, now)) {
     window_.OnQuietClient(now);
   }
@@ -243,6 +244,8 @@ void WriteScheduler::Abandon(MonoTime time) {
 void WriteScheduler::OnWindowMoved() {
   retry_delayed_ = !delayed_.empty();
   if (gate_ != nullptr) {
+    // SpaceGate counts the writes in flight, which the store's size does not show yet. A finished
+    // write would otherwise count twice.
     gate_->OnFinished(window_.finished());
   }
 }
@@ -251,6 +254,8 @@ void WriteScheduler::Tick(MonoTime now) {
   // A compaction or a new disk plan can make space although no write has finished.
   OnWindowMoved();
   if (gate_ != nullptr) {
+    // Give back the reserve that compactions and deletes have freed, or vital writes would use it
+    // up for good.
     gate_->ReleaseReserve();
   }
   WarnOfOverload(now);

@@ -8,14 +8,19 @@
 // A small write skips the wait if it is protected or if its connection has no backlog. Such an
 // "express" write does not count against the window, and has limits of its own.
 //
-// A write that SpaceGate delays moves to a separate queue, so that it does not block the other
+// SpaceGate (space_gate.h) lets a write pass, refuses it, or delays it until the store and the disk
+// have space for it. A delayed write moves to a separate queue, so that it does not block the other
 // writes of its connection.
+//
+// A "quiet client" sends few small writes and waits for each, so it suffers from any queue. While
+// there is one, the WriteWindow aims at a lower latency, at the expense of throughput.
 //
 // Invariants  I1 Each write is either released or failed, exactly once. backlog() counts the writes
 //                that are neither yet.
 // Threads     backlog() is thread-safe. The other methods run on the raft thread.
-// Errors      A write fails with kTooManyRequests if it has waited for 5 seconds or if the queues
-//             are full, and with the errors of SpaceGate. None of these writes has been proposed.
+// Errors      A write fails with kTooManyRequests if it has waited for 5 seconds (kNoLeader if
+//             there is no leader) or if the queues are full, and with the errors of SpaceGate. None
+//             of these writes has been proposed.
 // Limits      The queues hold 65,536 writes or 256 MiB. A connection with a small backlog may
 //             exceed those limits up to twice their size, so that a flood cannot lock it out.
 // Sources     docs/operations/overload.md, and decision D108.
@@ -59,7 +64,8 @@ class WriteScheduler {
   void OnForeignWrite(MonoTime now) { window_.OnQuietClient(now); }
   // Reports that this member has applied all entries up to `index`.
   void OnApplied(Index index, MonoTime now);
-  // Stops counting the writes that were proposed before `time`, because they may be lost.
+  // Stops counting the writes that were proposed before `time`. They may be lost, and would then
+  // keep the window closed forever.
   void Abandon(MonoTime time);
   // Fails the writes that have waited too long, and warns about overload. Call it on every Raft
   // tick.
@@ -109,13 +115,16 @@ class WriteScheduler {
   Gauge& backlog_bytes_gauge_;
 
   WriteWindow window_;
-  std::array<QuietDetector, 1024> quiet_;  // By connection. Connections that collide look busier.
-  Queue waiting_;                          // The writes that wait for the window.
-  std::map<int, Queue> delayed_;           // The writes that SpaceGate delays, by Verdict::queue.
+  // Recognizes quiet clients, by connection. The fixed, round size bounds the memory. Connections
+  // that collide merely look busier.
+  std::array<QuietDetector, 1024> quiet_;
+  Queue waiting_;                 // The writes that wait for the window.
+  std::map<int, Queue> delayed_;  // The writes that SpaceGate delays, by Verdict::queue.
   // True if time has passed or writes have finished since `delayed_` was last tried in vain.
   bool retry_delayed_ = false;
   std::atomic<size_t> backlog_{0};
   size_t backlog_bytes_ = 0;
+  // A lasting overload must not flood the log.
   LogLimit warnings_{std::chrono::seconds(10)};
 };
 

@@ -25,7 +25,8 @@ constexpr int64_t kWorkingUnits = 16;
 
 // A version's logical size exceeds its size in the value log by at least this much.
 constexpr int64_t kLogicalOverheadBytes = 25;
-// Garbage collection copies one segment at a time. See the limits in store/backend/value_log.h.
+// Garbage collection copies one segment of the value log at a time. A segment is about a sixteenth
+// of the log, and at most 1 GiB. These numbers mirror store/backend/value_log.h.
 constexpr int64_t kValueLogSegments = 16, kValueLogSegmentBytesMax = 1 << 30;
 // The reserve for vital writes comes on top of the store's limit. Up to this part of the space for
 // values is set aside for it.
@@ -83,6 +84,8 @@ Needs NeedsOf(DiskHistory& history, const DiskReadings& r) {
   needs.copy = std::min(needs.values, CopyBytes(r, needs.values));
   // The garbage in the value log may not be compressed at all. Only a collection can tell, so it
   // counts in full, up to the size of the files.
+  // The overhead is subtracted because the logical size overstates the live values, which would
+  // hide garbage.
   const int64_t live_values =
       std::min(r.record_bytes, r.version_bytes - kLogicalOverheadBytes * r.keys);
   const int64_t dead_values = std::min(r.files.values, r.record_bytes - live_values);
@@ -162,6 +165,7 @@ void LimitWal(DiskPlan& plan, const DiskReadings& r, int64_t spare) {
   // The spare space shrinks as the WAL grows, so this WAL stops at half of what was spare. A
   // shortage keeps none of it, because the absent follower can still get a snapshot.
   plan.awaited_bytes_max = is_short ? 0 : std::min(kAwaitedWalToStoreRatio * r.store_bytes, spare);
+  // The current segment cannot be deleted, so only another one can free space.
   plan.has_old_wal = r.files.wal_segments > 1;
 }
 
@@ -181,6 +185,7 @@ int64_t SetLimits(DiskPlan& plan, DiskHistory& history, const DiskReadings& r, c
   }
   const int64_t growth = GrowthMax(r, needs, history.lasting_capacity.Add(capacity, r.time));
   plan.disk_limit = wal_spare < 0 ? 0 : std::max<int64_t>(r.store_bytes + growth, 0);
+  // As above, a WAL disk that is too small for any put makes the limit 0.
   plan.current_disk_limit =
       !r.one_disk && r.wal_capacity <= kept ? 0 : r.store_bytes + GrowthMax(r, needs, r.capacity);
   // Here compression does count. This limit refuses only a put that really does not fit.
@@ -198,6 +203,8 @@ int64_t SetLimits(DiskPlan& plan, DiskHistory& history, const DiskReadings& r, c
 // copying, and collections become more frequent as a disk fills. When even deletes are about to
 // stop (`critical`), one unit of garbage is worth it.
 void PlanCollection(DiskPlan& plan, const DiskReadings& r, const Needs& needs, int64_t growth) {
+  // What is left is the lesser of the growth up to the disk limit and the space that is free now. A
+  // waiting write counts as written, or it could wait for a collection that never becomes due.
   const int64_t left =
       std::min(growth, FreeBesideCopy(r, needs) - needs.tombstones - kWorkingUnits * r.unit -
                            std::max(r.wanted, r.apply_wanted));
@@ -274,8 +281,9 @@ DiskPlan PlanDisk(DiskHistory& history, const DiskPlan& previous, const DiskRead
 
 DiskVerdict JudgeDisks(const Readings& r) {
   const Span wait_max = kDiskWaitMax * r.election_timeout;
-  // Entries that wait for half an election timeout are unusual. A few small ones do not matter,
-  // because a delete can still follow them.
+  // The commit index has stood still for `commit_still` although entries wait. Half an election
+  // timeout is unusual for that. Less than a unit of entries does not matter, because a delete can
+  // still follow them.
   const bool commit_stalled =
       r.commit_still >= r.election_timeout / 2 && r.unapplied_cost > r.disk_unit;
   // A write commits only if a quorum has space for it. Let A and B be large, and let the store have
@@ -291,11 +299,13 @@ DiskVerdict JudgeDisks(const Readings& r) {
   for (const PeerReading& peer : r.peers) {
     // A follower that is stuck must not make the leader's disk fill up too. Without a shortage, the
     // WAL is not deleted early, so the followers need no such protection.
+    // `match_still` is for how long the follower has lacked entries and taken none.
     const bool makes_progress = peer.recently_active && peer.match_still < wait_max;
     if (r.disk_short && makes_progress) {
       verdict.followers_index = std::min(verdict.followers_index, peer.match);
     }
-    // The WAL is of no use to a follower that needs a snapshot anyway.
+    // The WAL is of no use to a follower that needs a snapshot anyway. Only a leader (`led_for` is
+    // positive) knows the followers' positions and sends them entries.
     const bool may_catch_up = !peer.needs_snapshot && peer.match_still < kAbsenceMax;
     if (r.led_for > Span(0) && may_catch_up) {
       verdict.awaited_index = std::min(verdict.awaited_index, peer.match);

@@ -1,4 +1,9 @@
 // boot.h has the idea and the invariants. Read this file from Boot(), at its end.
+//
+// These fields of RecoveredLog, which is the opened WAL, occur throughout:
+//   compacted    The entry just before the first of `entries`.
+//   stored       The index of the newest snapshot record. The store was once durable up to there.
+//   unloaded_to  The `entries` up to this index were loaded without their data, to save memory.
 
 #include "member/datadir/boot.h"
 
@@ -166,8 +171,8 @@ raft::DirectoryId NewDirectoryId(const BootContext& boot) {
   return boot.env.random.Next64() | 1;
 }
 
-// Creates the WAL of a new member. The WAL comes last, because its existence makes the directory
-// count as a member's. After a crash before that, the next startup repeats all steps.
+// Creates the WAL of a new member. The WAL comes last in this function, because its existence makes
+// the directory count as a member's. After a crash before that, the next startup repeats all steps.
 StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
   MS_CHECK(dir.is_new);
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(boot.options));
@@ -195,6 +200,7 @@ StatusOr<RecoveredLog> CreateLog(const BootContext& boot, DataDir& dir) {
 // the damage is in the store, this function also sets `out.store_fault`.
 StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
   MS_ASSIGN_OR_RETURN(RecoveredLog log, boot.open_log(out.dir.wal, std::nullopt, out.applied));
+  // A wrong --wal-dir could otherwise make this member run with another member's log and votes.
   MS_RETURN_IF_ERROR(CheckIdentity(out.dir, out.dir.wal, log.identity));
   // Treat the store as faulty if its applied index is lower than one that it reached earlier. The
   // store has then lost data, and replaying the WAL may not bring that data back. For example, data
@@ -214,6 +220,8 @@ StatusOr<RecoveredLog> RecoverLog(const BootContext& boot, BootResult& out) {
         out);
   }
   MS_RETURN_IF_ERROR(FinishInstall(out, log));
+  // The WAL must continue the store without a gap and reach the commit index, or committed entries
+  // are missing. An interrupted installation would fail this check, so it was finished first.
   MS_RETURN_IF_ERROR(
       CheckLogFitsStore(log.compacted, log.entries, log.hard_state.commit, out.applied));
   return log;
@@ -324,6 +332,8 @@ void AdoptLog(RecoveredLog log, BootResult& out) {
   out.initial.entries = std::move(log.entries);
   out.initial.applied = out.applied.index;
   out.initial.unloaded_to = log.unloaded_to;
+  // The members that --force-new-cluster has removed must be refused even before the removals are
+  // applied (see BootResult::forced_out).
   out.forced_out = ForcedOut(out.initial.entries, log.hard_state.commit);
   out.release_log_at_start = out.release_log_at_start || log.has_surplus_segments;
   out.log = std::move(log.log);
@@ -354,6 +364,7 @@ Status LoadLineage(const BootContext& boot, bool elected, BootResult& out) {
     return absl::OkStatus();
   }
   if (!stored.ok()) {
+    // The store's member list may be out of date. LastKnownMembers() prefers the file members.copy.
     MS_ASSIGN_OR_RETURN(const auto known, LastKnownMembers(files, out.dir, *out.backend));
     if (known->members.size() < 2) {
       // The lineage file is unreadable. A single-member cluster has no peer that could supply the
@@ -419,6 +430,7 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   const bool has_lost_entries = out.dir.log_incomplete || !out.log_fault.ok();
   if (log_is_blank && !has_lost_entries) {
     if (const auto initial_members = InitialMembersOf(log, options); !initial_members.empty()) {
+      // The lineage comes first. Once the entries exist, the next startup would skip this step.
       MS_RETURN_IF_ERROR(WriteLineage(boot.env.files, out.dir.member, {BootstrappedLineage()}));
       MS_RETURN_IF_ERROR(WriteFirstEntries(log, FirstEntries(initial_members)));
     }
@@ -435,6 +447,8 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   // store is the right one.
   if (out.log_fault.ok()) {
     MS_RETURN_IF_ERROR(ConfirmDataDir(boot.env.files, out.dir, log.identity));
+    // The fingerprint tells this directory from a copy (live_copy.h). Without it, a later loss of
+    // WAL entries here could be excused as the effect of copying.
     RecordFingerprint(boot.env.files, out.dir.member);
   }
   // The entries of a bootstrap or a restore have term 1, and every leader appends one of its own.
@@ -451,9 +465,13 @@ Status BootFromStore(const BootContext& boot, BootResult& out) {
   // A new directory has no cluster to leave.
   const bool restored_alone = out.lineage.unused && out.cluster->view()->members.size() == 1;
   if (options.force_new_cluster && !out.dir.is_new && !restored_alone) {
+    // Both checks precede the first write, so that a refusal leaves the cluster's identity intact.
+    // A member that was removed cannot become a voter again, so it cannot begin a cluster either.
     MS_RETURN_IF_ERROR(CheckForce(boot, log, out));
     MS_RETURN_IF_ERROR(CheckNotRemoved(*out.cluster->view(), log));
     MS_RETURN_IF_ERROR(ForceNewLineage(boot, out));
+    // This commits the whole WAL, because the old leader may have acknowledged any of its entries.
+    // It then appends the removals of all other members.
     MS_RETURN_IF_ERROR(WriteLastMember(*out.cluster->view(), options, log));
   } else if (out.cluster->view()->removed.contains(out.self)) {
     // Its peers refuse a removed member, so it could only serve ever older data.
@@ -636,6 +654,7 @@ Status BootWithoutStore(const BootContext& boot, BootResult& out) {
   const auto& [options, env, open_log, may_force, acts_on_damage] = boot;
   out.cluster = std::make_unique<membership::Cluster>(
       membership::Cluster::Options{.learners_max = options.learners_max});
+  // members.copy is a spare member list outside the store, so that this member can find its peers.
   const Status members = LoadMembersCopy(env.files, out.dir.member, out.cluster.get());
   // The file may be readable at the next start. The advice below would give up data too early.
   if (IsTransientDiskError(members)) {

@@ -79,7 +79,8 @@ struct BootResult {
 };
 
 // Returns an error if the member `self` must not carry out --force-new-cluster. `cluster` lists all
-// members that the data directory knows of.
+// members that the data directory knows of. If the others still have a quorum, forcing would create
+// a second cluster beside theirs.
 using ForceCheck = std::function<Status(MemberId self, const membership::View& cluster)>;
 
 // Opens the data directory and loads the member's state. `open_log` opens or creates the WAL.

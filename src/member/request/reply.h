@@ -112,7 +112,8 @@ struct Reply {
   uint64_t raft_term = 0;  // Term of the last applied entry at the time of the reply.
   ReplyBody body = {};
   WriteTimes times = {};
-  // While this object exists, a large result of a write counts against Budgets::reply_bytes.
+  // While this object exists, a large result of a write counts against Budgets::reply_bytes. That
+  // bounds the memory of results that the applier produces faster than they are sent.
   std::shared_ptr<const void> charge = {};
 };
 

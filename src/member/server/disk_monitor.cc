@@ -51,7 +51,8 @@ bool DiskMonitor::RunOnce() {
     next_ = kNever;
     return false;
   }
-  // The raft thread resets `measure_at` to ask for an early measurement.
+  // The raft thread asks for an early measurement by setting `measure_at` to kUnlimitedDisk. Writes
+  // would otherwise use up their budget, and wait although there is space.
   if (c_.clock.Now() < next_ && disk_.measure_at.load() != kUnlimitedDisk) {
     return false;
   }
@@ -65,6 +66,8 @@ bool DiskMonitor::RunOnce() {
                              : readings_.unit / 2;
   for (const std::string* dir : {&c_.member_dir, &wal_dir_}) {
     if (FreeBytesOf(c_.files, *dir) < needed) {
+      // This leaves the last quarter of the ballast, so that the member can still restart on a full
+      // disk.
       WarnIfFailed(ShrinkBallast(c_.files, c_.options, *dir, /*at_startup=*/false));
     }
   }
@@ -207,6 +210,7 @@ Status DiskMonitor::Measure(MonoTime now) {
   }
   MS_RETURN_IF_ERROR(listed);  // Only now, because writes need new budgets even after this error.
   if (plan.starts_collection) {
+    // The timer thread starts the collection when it sees this flag.
     disk_.collecting = true;
   }
   if (plan.refills_ballast) {

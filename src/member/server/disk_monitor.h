@@ -57,6 +57,8 @@ class DiskMonitor : public Task {
   DiskReadings readings_;  // The latest ones.
   MonoTime readings_expire_{0};
   DiskHistory history_;
+  // A failure can recur at every measurement, and a shortage can come and go. These round intervals
+  // keep both from flooding the log.
   LogLimit warnings_{std::chrono::minutes(1)}, shortage_warnings_{std::chrono::minutes(5)};
 };
 

@@ -49,6 +49,7 @@ Sequence LeaseHandover::Send(Term term, MonoTime fault_began, absl::AnyInvocable
   // for that, or a lease that was about to be renewed would expire because of a planned restart.
   // Two election timeouts are a round choice. A longer time would keep abandoned leases longer.
   const lease::Time least = stopping_.load() ? 2 * c_.options.election_timeout : lease::Time(0);
+  // A failure ends the attempt. That is safe, because the restarted TTLs end no lease early.
   for (size_t at = 0; at < leases.size() && error == Error::kOk; at += kDeadlinesPerCall) {
     c_.peers.SendCall(
         c_.shared.leadership.leader(), DeadlinesCall(term, std::span(leases).subspan(at), least),
@@ -83,6 +84,8 @@ Sequence LeaseHandover::Receive(std::string body,
   for (size_t at = kDeadlineWordBytes; at < body.size(); at += 2 * kDeadlineWordBytes) {
     leases.push_back({LeaseId(word(at)), lease::Time(word(at + kDeadlineWordBytes))});
   }
+  // The lessor ignores the deadlines unless their term immediately precedes its own. A leader
+  // in between may have renewed any lease. It also skips the leases that it has renewed itself.
   lessor_.InheritDeadlines(Term(LoadBE64(body.data())), leases, c_.clock.Now());
   done({kHttpOk});
 }

@@ -29,8 +29,9 @@ class LeaseHandover {
   // Reports that this member is shutting down. Send() then leaves every lease enough time for its
   // client to connect to another member.
   void OnShutdown() { stopping_.store(true); }
-  // Sends the deadlines that this member had as the leader of `term` to the current leader. The time
-  // since `fault_began` does not count against them. Calls `done` when that has succeeded or failed.
+  // Sends the deadlines that this member had as the leader of `term` to the current leader. The
+  // time since `fault_began` does not count against them. Calls `done` when that has succeeded or
+  // failed.
   Sequence Send(Term term, MonoTime fault_began, absl::AnyInvocable<void()> done);
   // Handles one request of Send(), and passes the response to `done`.
   Sequence Receive(std::string body, absl::AnyInvocable<void(transport::CallResponse)> done);

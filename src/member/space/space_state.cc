@@ -114,6 +114,8 @@ void SpaceState::SetCompactionPolicy(CompactionPolicy policy) {
 
 bool SpaceState::MayCompactAt(int64_t revision) const {
   MutexLock lock(mu_);
+  // `objection` names a reason against any compaction, such as a member's flags. `starting` means
+  // that this member does not know yet which history is older than the retention.
   return policy_.objection.empty() && !policy_.starting && revision != useless_at_;
 }
 

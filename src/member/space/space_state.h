@@ -22,7 +22,7 @@
 
 namespace mainstay::member {
 
-// The space that one lease takes, as in an etcd database.
+// The space that one lease takes, as in an etcd database. Leases count toward the store's size.
 inline constexpr int64_t kLeaseBytes = 40;
 
 // Returns this member's part of its report. Thread-safe.
@@ -37,7 +37,8 @@ class SpaceState {
   //
   // Returns true if the quota works as in etcd, through a stored NOSPACE alarm. fill() then
   // considers only the disks and the memory. An etcd member enforces the quota by that alarm, and
-  // knows no reserve. For very small quotas, see Options::managed_quota_bytes_min.
+  // knows no reserve. A quota below Options::managed_quota_bytes_min (16 MiB) works like that too,
+  // because tests use such a quota to provoke the alarm.
   bool quota_raises_alarm() const { return !options_.manages_space() || !supported(); }
   Fill fill() const { return FillWith(quota_raises_alarm() ? -1 : options_.quota_bytes()); }
   // Like fill(), but it always considers the quota. It serves to report the usage, whereas fill()

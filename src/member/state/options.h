@@ -128,7 +128,8 @@ struct Options {
   // The recent history that an emergency compaction always keeps, so that watchers and paginated
   // lists that are a little behind can continue.
   std::chrono::nanoseconds emergency_retention = std::chrono::seconds(30);
-  // Key patterns that have Protection::kCritical, beside the keys that `key_schema` protects.
+  // Patterns of further critical keys, beside the keys that `key_schema` protects. Their writes go
+  // first under overload, and may use the reserve of a full store.
   std::vector<std::string> protected_prefixes{};
   // What the keys and values mean. It is never null.
   std::shared_ptr<const KeySchema> key_schema = std::make_shared<KeySchema>();
@@ -149,8 +150,12 @@ struct Options {
   // The interval between progress notifications to idle watchers. 0 means 10 minutes.
   std::chrono::nanoseconds watch_progress_interval{0};
   // Whether new revisions are reported to a watch stream for a while after its progress request.
+  // That speeds up consistent reads in Kubernetes. etcd sends only the one response.
   bool watch_follow_ups = true;
   bool lease_checkpoint = false;  // The feature gate LeaseCheckpoint.
+  // How often the leader writes the remaining TTLs of long leases to the Raft log, as "hints". The
+  // next leader starts from them, or each leader change would restart the full TTLs. A shorter
+  // interval would be more exact, but write more entries. See docs/internals/leases.md.
   std::chrono::nanoseconds lease_hint_interval = std::chrono::minutes(1);
 
   // The following limits have no flags. Tests lower them to exercise what happens when they are
@@ -195,6 +200,7 @@ struct Options {
   }
   // Returns the unit of the thresholds for disk space, which is 1 MB by default. It follows the
   // size of a WAL segment, so that a test with small segments can use a small disk.
+  // The minimum keeps tiny segments from shrinking the thresholds to almost nothing.
   int64_t disk_unit() const {
     return std::max<int64_t>(static_cast<int64_t>(wal_segment_bytes / 64), 16 << 10);
   }

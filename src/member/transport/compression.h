@@ -68,9 +68,10 @@ class PayloadCodec {
 // Compresses and decompresses the entries of appends and forwarded proposals. All Raft streams of a
 // member share one EntryCompressor, so that a leader compresses an entry once for all followers.
 //
-// The work runs on the "peer" event loop, and must not delay heartbeats. It is therefore limited to
-// one byte per kTimePerByte, in bursts of kCompressedMessageBytesMax. Further entries are sent
-// uncompressed.
+// The work runs on the "peer" event loop, and must not delay heartbeats. Compression is therefore
+// limited to one byte per kTimePerByte, in bursts of kCompressedMessageBytesMax. Further entries
+// are sent uncompressed. Decompression cannot be skipped, so it has no rate limit. Only I2 and
+// kCompressedMessageBytesMax bound it.
 class EntryCompressor {
  public:
   // This allows about 60 MB per second. A higher rate would save more bandwidth under heavy load,
@@ -117,6 +118,7 @@ void AppendSnapshotBlock(PayloadCodec& codec, const Buffer& plain, BufferChain* 
 // Decodes the blocks of a compressed snapshot from input that arrives in arbitrary parts.
 class SnapshotBlockDecoder {
  public:
+  // Each block is a length of 8 bytes, followed by a payload of that length.
   SnapshotBlockDecoder() { bytes_.Want(8); }
   // Consumes all of `in`, and appends the original bytes of each complete block to `out`.
   Status Feed(std::string_view in, std::vector<Buffer>* out);

@@ -236,6 +236,8 @@ void Link::OnDropped(size_t count) {
 }
 
 void Link::OnMessages(Channel channel, std::vector<raft::Message> messages, size_t bytes) {
+  // Report the bytes even if they complete no message. A channel that is busy with one large
+  // message would otherwise look broken.
   context_.host.OnData(id_, channel, bytes);
   metrics_->received_bytes.Add(static_cast<double>(bytes));
   for (raft::Message& message : messages) {

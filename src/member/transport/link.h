@@ -4,7 +4,9 @@
 // Role        A link to a cluster member has two Raft streams in each direction, and measures the
 //             round-trip time (Prober). While the streams are down, it sends messages as POST
 //             requests (Pipeline). A link to a server that is not a known member yet (a "remote")
-//             uses only POST requests.
+//             uses only POST requests. As in etcd, it lets a member that lags behind answer a
+//             leader whose addition it has not applied yet. A "channel" is one of the three ways
+//             to the peer: either stream, or POST requests.
 // Threads     All methods run on the "peer" event loop.
 #pragma once
 

@@ -53,7 +53,8 @@ inline constexpr std::chrono::nanoseconds kProbeInterval = std::chrono::seconds(
 
 struct LinkTimes {
   // Derives the times from the member's election timeout. A silent stream from a Mainstay member is
-  // replaced before a follower would start an election.
+  // normally replaced before a follower would start an election. That does not hold for an election
+  // timeout of 175 ms or less, because the times are computed from at least 200 ms.
   static LinkTimes For(std::chrono::nanoseconds election_timeout,
                        std::chrono::nanoseconds read,
                        std::chrono::nanoseconds write) {
@@ -73,12 +74,14 @@ struct LinkTimes {
   // An idle outgoing Raft stream sends a keepalive frame at this interval. Incoming streams are
   // checked for silence equally often.
   std::chrono::nanoseconds heartbeat;
-  // A Raft stream from a Mainstay member is replaced after this much silence. It can be shorter
-  // than the election timeout, because Mainstay members send frequent keepalive frames on an idle
-  // stream.
+  // A Raft stream from a Mainstay member is replaced after this much silence, or later if that
+  // member announces a longer keepalive interval or the link is congested (stream_reader.cc). It
+  // can be shorter than the election timeout, because Mainstay members send frequent keepalive
+  // frames on an idle stream.
   std::chrono::nanoseconds silence;
   // The read timeout for a Raft stream from an etcd member, or from any other peer that does not
-  // announce its keepalive interval. A replaced stream is also read until this timeout.
+  // announce its keepalive interval. A replaced stream is also read until this timeout, because it
+  // may only have been slow. Its delayed messages then still arrive.
   std::chrono::nanoseconds read;
   // The timeout for a POST request that carries a Raft message.
   std::chrono::nanoseconds write;
@@ -116,6 +119,8 @@ struct LinkContext {
   EntryCompressor& compressor;
   const Identity& identity;
   const LinkTimes times;
+  // The most bytes that one outgoing queue holds. kStreamQueueMax alone would let large messages
+  // for a slow peer use up the memory.
   const size_t queue_bytes_max;
 };
 

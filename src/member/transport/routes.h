@@ -40,7 +40,8 @@ inline constexpr Route kDowngradeEnabledRoute{"GET", "/downgrade/enabled"};
 
 // ---- Mainstay's routes
 
-// Returns the version of a member's quota table. The path is fixed by the peer protocol.
+// Returns the version of a member's table of prefix quotas, so that a change does not start from an
+// outdated table. The path is fixed by the peer protocol.
 inline constexpr Route kQuotaVersionRoute{"GET", "/mainstay/features"};
 // Returns a member's lineage claim (member/repair/lineage_guard.h).
 inline constexpr Route kLineageRoute{"GET", "/mainstay/history"};

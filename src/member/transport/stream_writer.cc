@@ -79,6 +79,7 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
     // and OnDropped() below makes Raft send again what is missing.
     stream_->unsent_bytes() == 0 ? stream_->End() : stream_->Reset(net::kHttp2Cancel);
   }
+  // With this header, the reader says that it understands envelopes. etcd does not send it.
   takes_envelopes_ = !stream.head().headers.Get(kExtensionHeader).empty();
   if (!takes_envelopes_) {
     // The peer may have been rolled back since the envelopes were queued. etcd would take them for
@@ -96,6 +97,8 @@ std::unique_ptr<net::StreamSink> StreamWriter::Attach(net::Stream& stream) {
   // the budget and interrupt Raft traffic. Flush() still limits this stream's unsent output to
   // about kWindowBytes.
   stream.Exempt();
+  // The reader checks the version and the lineage before it accepts any message. From the keepalive
+  // interval, it derives how long the stream may be silent.
   net::FieldList fields{{"X-Server-Version", link_.context.identity.version},
                         {"X-Etcd-Cluster-ID", cluster},
                         {kLineageHeader, claim},
