@@ -91,6 +91,8 @@ bool Progress::MaybeUpdate(Index index) {
 }
 
 bool Progress::MaybeDecrease(Index rejected, Index hint) {
+  // In the replicate state, a rejection means that a message was lost. The logs match up to
+  // `match_`, so the leader resends from there and needs no hint.
   if (state_ == ProgressState::kReplicate) {
     // Ignore a rejection at or below match_. The follower has since acknowledged that index, so the
     // rejection is outdated.

@@ -80,7 +80,9 @@ class Progress {
   Index commit_sent() const { return commit_sent_; }
   // Returns true if a probe with entries is unanswered.
   bool probe_in_flight() const { return probe_last_ >= next_; }
-  // Returns the index of the entry that the next append message follows.
+  // Returns the index of the entry that the next append message follows. While a probe is
+  // unanswered, that is the end of the probe. The empty message is then the question whether the
+  // probe has arrived, which the follower accepts only if it has those entries.
   Index previous() const { return probe_in_flight() ? probe_last_ : next_.Prev(); }
   const InflightWindow& window() const { return window_; }
   bool paused() const { return state_ == ProgressState::kSnapshot || paused_; }
@@ -116,10 +118,15 @@ class Progress {
   Directory directory;  // The directory that this Progress describes, as of its last response.
   // The commit index at the directory's first response, or nullopt if there has been none. A new
   // directory must acknowledge this index before the leader reserves the place for it (places.cc).
+  // Its log then has the earlier changes of places, without which a term could have two leaders.
   std::optional<Index> catch_up_to;
   bool recent_active = false;  // The follower has responded since the last quorum check.
-  bool was_active = false;     // The value of `recent_active` at the last quorum check.
-  // A heartbeat response has triggered an append message in the current heartbeat interval.
+  // The value of `recent_active` at the last quorum check, which resets that flag. Without this
+  // copy, a healthy follower would look inactive from each check until its next response. It is
+  // false for a successor that has failed to take over, so that it is not chosen again.
+  bool was_active = false;
+  // A heartbeat response has triggered an append message in the current heartbeat interval. Each
+  // linearizable read can cause such a response, and one retry per interval is enough.
   bool retried = false;
   bool log_requested = false;  // True while entries for this follower are being read from the WAL.
   // True while a snapshot for this follower has been requested but not yet passed to

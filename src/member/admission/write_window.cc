@@ -85,6 +85,8 @@ uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now, int64_t ex
   if (!probe_) {
     probe_ = {sequence, now};
   }
+  // A probe is crowded only if a write starts that the smallest window would have held back. So a
+  // single large write can still measure the base latency.
   probe_->crowded = probe_->crowded || cost_ >= kCostMin;
   cost_ += write.cost;
   probe_->small = probe_->small && cost_ <= kSmallProbeCostMax;

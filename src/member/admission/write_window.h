@@ -63,8 +63,9 @@ class WriteWindow {
   // window could otherwise never start.
   bool HasSpace(MonoTime now);
   // Records that a write of `bytes` is proposed, and returns its sequence number. An `express`
-  // write does not count against the window, but toward express_cost(). `extra_cost` stands for
-  // work that does not show in the size.
+  // write is a small one that skips the wait, so that a flood cannot delay it. It does not count
+  // against the window, but toward express_cost(), which WriteScheduler limits separately.
+  // `extra_cost` stands for work that does not show in the size, such as comparing large values.
   uint64_t Start(size_t bytes, bool express, MonoTime now, int64_t extra_cost = 0);
   // Records that the write `sequence` has been committed at `index`.
   void OnCommitted(uint64_t sequence, Index index);
@@ -98,7 +99,7 @@ class WriteWindow {
   struct Probe {
     uint64_t sequence;
     MonoTime started;
-    bool crowded = false;  // More than kCostMin was in flight during the measurement.
+    bool crowded = false;  // A write started while kCostMin or more was in flight.
     bool small = true;     // Only a few small writes were in flight during the measurement.
     bool limited = false;  // A write had to wait for the window during the measurement.
   };

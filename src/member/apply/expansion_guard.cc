@@ -56,9 +56,9 @@ bool ExpansionGuard::Fits(int64_t bytes) {
   }
   unchecked_bytes_ = 0;
   // The later entries in the log were promised their space, and so was the current batch. `logged`
-  // minus `applied` is the worst-case cost of those entries, which includes their place in the WAL.
-  // Dividing by DiskCostOf(1) turns it back into their size, as an estimate of what the store will
-  // add.
+  // minus `applied` is the worst-case cost of those entries: three times their size, for the WAL,
+  // the value log and RocksDB. Dividing by DiskCostOf(1) turns it back into their size, as an
+  // estimate of what the store will add.
   const int64_t needed = bytes + UnwrittenBytesOf(store_) + unit / 2 +
                          (disk_.logged.load() - disk_.applied.load()) / DiskCostOf(1);
   // What the backend holds in memory will take disk space at its next flush.

@@ -1,15 +1,17 @@
 // ExpansionGuard makes the applier wait for disk space before a request that writes more than its
-// own size: a put with ignore_value, a range delete or a lease revocation. DiskGuard charges each
-// entry by its size when it enters the log. It cannot charge this "expansion", which depends on the
-// store at the time when the entry is applied.
+// own size. A put with ignore_value writes the old value again. A range delete or a lease
+// revocation writes a tombstone for each key. DiskGuard charges each entry by its size when it
+// enters the log. It cannot charge this "expansion", which depends on the store at the time when
+// the entry is applied.
 //
 // Let a client of A delete a million keys with a request of 50 bytes. The entry fits the almost
 // full disk of B, but its tombstones do not. B cannot refuse a committed entry. Without the wait,
 // its write would fail, it would exit, and it would meet the same entry after every restart.
 //
-// Invariants  I1 For puts and deletes, the estimates do not exceed what SpaceGate charges for the
-//                same store during a shortage. So a member does not wait for such a request that it
-//                has admitted, unless it has since lost space. No revocation is charged in advance.
+// Invariants  I1 For puts and deletes, the estimates do not exceed what SpaceGate, the space check
+//                before a proposal, charges for the same store during a shortage. So a member does
+//                not wait for such a request that it has admitted, unless it has since lost space.
+//                No revocation is charged in advance.
 // Threads     The class runs on the apply thread. It reads the free space only for such requests.
 #pragma once
 

@@ -1,5 +1,6 @@
 // Reads and writes the lineage file, which records the lineage that a data directory belongs to.
-// See member/repair/lineage_guard.h.
+// With it, a member refuses a peer that still has the data from before a restore. The two would
+// otherwise mix different logs under one cluster ID. See member/repair/lineage_guard.h.
 //
 // Threads     All functions run on the caller's thread. Those that take a FileSystem do disk I/O.
 // Sources     "Lineage" in docs/internals/on-disk-format.md.

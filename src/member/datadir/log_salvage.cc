@@ -133,7 +133,8 @@ StatusOr<LogSalvage> PlanLogSalvage(FileSystem& files,
 
 Status RebuildLog(FileSystem& files, const Options& options, const LogSalvage& plan) {
   MS_CHECK_MSG(!plan.damage.empty(), "an intact WAL must not be replaced");
-  // I2. A sole voter gets no marker, because no leader could ever bring it up to date.
+  // I2. The marker keeps the member from voting until a leader has resent the lost entries. A sole
+  // voter gets no marker, because no leader could ever bring it up to date.
   if (plan.has_other_voters) {
     MS_RETURN_IF_ERROR(MarkLogIncomplete(files, plan.member_dir, plan.damage));
   }

@@ -189,7 +189,8 @@ struct MemberBuilder {
     // writes.
     const Term term = std::clamp(imported.snapshot_position.term, kFirstTerm, kRestoredTermMax);
     MS_RETURN_IF_ERROR(MakeLog(term));
-    // etcd would take this WAL for its own, but could not read the store.
+    // etcd would take this WAL for its own, but could not read the store. KeepEtcdOut() leaves a
+    // file that makes an etcd fail if it is started here by mistake.
     MS_RETURN_IF_ERROR(KeepEtcdOut(files, paths.part));
     return files.SyncDir(paths.part);
   }
@@ -293,14 +294,15 @@ Status RestoreMember(FileSystem& files,
                      const BackendFactory& open_backend,
                      const RestoreOptions& options) {
   MS_ASSIGN_OR_RETURN(NewMember who, NewMemberFrom(options.member));
-  // The other IDs usually equal those of the old directory, whose files must not pass for this
-  // one's.
+  // The member and cluster IDs usually equal those of the old directory. The random instance keeps
+  // that directory's WAL or store from passing for this one's.
   who.ids.instance = SystemRandom().Next64();
   if (options.cluster_id != 0) {
     who.ids.cluster = ClusterId(options.cluster_id);
   }
   MS_ASSIGN_OR_RETURN(const RestorePaths paths, FindRestorePaths(files, options.member));
   MS_RETURN_IF_ERROR(files.MakeDirs(paths.part));
+  // Without the lock, a second restore would take this one's files for leftovers and delete them.
   MS_ASSIGN_OR_RETURN(std::unique_ptr<FileLock> lock, files.Lock(paths.part + kLockFile));
   LogRestorePaths("restoring snapshot", options, paths);
   Status made = MemberBuilder{files, open_backend, options, who, paths}.Build();

@@ -14,7 +14,8 @@ namespace mainstay::member {
 // from overflowing a counter. For example, the leader adds 1 to a stamp's sequence number.
 //
 // An empty extension claims nothing, so it is always safe. A proposal that loses its stamp in this
-// way still has a term, and StampReceiver drops it.
+// way still has a term, by which the leader sees that the stamp is missing. It drops the proposal,
+// which could otherwise be applied twice (see StampReceiver).
 inline MessageExtension ExtensionOf(const raft::Message& message) {
   MessageExtension out;
   if (!message.extension.empty() &&

@@ -180,7 +180,8 @@ bool Housekeeper::RunOnce() {
   any = leader_calls_.Run(now) || any;
   lineage_.Tick(now, ready());
   Publish(now);
-  // Followers take part too, because VersionMonitor::Observe() must see a running downgrade.
+  // Followers take part too, because any of them may lead when a downgrade is canceled. It must
+  // then know the version to return to, which VersionMonitor::Observe() notes during the downgrade.
   if (c_.shared.leadership.has_leader()) {
     DecideVersion(now);
   }
@@ -234,8 +235,11 @@ MonoTime Housekeeper::NextWake() const {
 // applied everything that was committed before it started.
 void Housekeeper::Publish(MonoTime now) {
   const bool wants_to_publish = !ready() && c_.shared.leadership.has_leader();
-  // LineageGuard is asked last, because the call records on disk that a restored member is about to
-  // serve.
+  // Publishing lets clients in, so the startup checks come first (Components::MayPublish() lists
+  // them). The member could otherwise serve a diverged store, stale data after a loss of entries,
+  // or a second cluster beside its former peers. LineageGuard waits until the disk no longer says
+  // that this restored member has never served, or a crash could bring that claim back. It is asked
+  // last, because the call starts that write.
   if (!wants_to_publish || !host_.MayPublish() || !lineage_.MayPublish()) {
     publish_ = {};
     return;
@@ -292,6 +296,8 @@ void Housekeeper::DecideVersion(MonoTime now) {
   }
 }
 
+// Only the leader's lessor, the "primary", sees the renewals and so knows which leases have
+// expired. primary_term() is nullopt on all other members.
 void Housekeeper::RevokeExpiredLeases(MonoTime now) {
   const std::optional<Term> term = lessor_.primary_term();
   // Only one batch is in flight, and its keys are limited. A client's write thus waits behind one
@@ -333,7 +339,8 @@ void Housekeeper::CheckpointLeases(MonoTime now) {
     return;
   }
   // Hints name the index at which they were computed, so that members can ignore a hint that a
-  // later entry has made obsolete. Read the index first, so that it is never newer than the hints.
+  // later entry has made obsolete, for example by granting the lease anew. The old TTL would end
+  // that lease early. Read the index first, so that it is never newer than the hints.
   const uint64_t applied = c_.shared.applied_index.load();
   const std::vector<lease::Checkpoint> due =
       lessor_.DueCheckpoints(now, c_.options.lease_checkpoint ? kCheckpointsMax : kHintsMax);

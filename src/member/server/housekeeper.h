@@ -98,7 +98,7 @@ class Housekeeper : public Task {
   bool Outstanding(PeriodicTask task) const { return outstanding_[static_cast<size_t>(task)]; }
   // Returns true if this member is the leader and its Raft thread is not stalled. A stalled leader
   // may have been replaced without knowing it, and its lease deadlines then lack the newest
-  // renewals.
+  // renewals. Acting on them would expire leases that are still alive.
   bool IsActiveLeader(MonoTime now) const;
 
   const Context& c_;

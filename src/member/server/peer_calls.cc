@@ -187,6 +187,8 @@ void ServeHashKv(Components& member, PeerCall call) {
                 RespondWith(std::move(call.respond), HashResponse, HashError));
 }
 
+// In this function and the next, From::kMember keeps the request from being forwarded again. Two
+// members that take each other for the leader would otherwise pass it back and forth.
 void ServeRenew(Components& member, PeerCall call) {
   etcdserverpb::LeaseKeepAliveRequest request;
   if (!wire::Parse(call.request.body, &request)) {
@@ -246,12 +248,15 @@ void ServeDowngradeEnabled(Components& member, PeerCall call) {
   member.ReadBarrier(RespondWith(std::move(call.respond), write, fail));
 }
 
+// A peer asks for this version before it edits the table of prefix quotas. An edit of an outdated
+// table would undo the changes that the peer has missed.
 void ServeQuotaVersion(Components& member, PeerCall call) {
   const uint64_t version = member.space.quota_table()->version;
   call.respond(
       {kHttpOk, transport::kJsonBody, JsonObject().Add("quota-version", version).Finish()});
 }
 
+// Returns this member's claim, from which the caller learns whether the two belong to one lineage.
 void ServeLineage(Components& member, PeerCall call) {
   call.respond({kHttpOk, transport::kJsonBody, member.lineage_guard.Respond(call.from)});
 }
@@ -276,6 +281,8 @@ void ServeStore(Components& member, PeerCall call) {
   call.respond({kHttpAccepted});
 }
 
+// Takes the lease deadlines of the former leader after a handover. This member would otherwise
+// restart every TTL, and frequent handovers would keep abandoned leases alive.
 void ServeLeaseDeadlines(Components& member, PeerCall call) {
   member.lease_handover.Receive(std::move(call.request.body), std::move(call.respond));
 }

@@ -1,5 +1,5 @@
-// The handlers of the routes in member/transport/routes.h. etcd's routes have the same bodies, status
-// codes and texts as in etcd, so that Mainstay and etcd members can run in one cluster.
+// The handlers of the routes in member/transport/routes.h. etcd's routes have the same bodies,
+// status codes and texts as in etcd, so that Mainstay and etcd members can run in one cluster.
 //
 // Threads     The handlers run on any thread and never block.
 // Sources     docs/internals/peer-protocol.md. The bodies were captured from etcd 3.7.1.

@@ -23,6 +23,8 @@ constexpr int kDrainRoundsMax = 10000;
 
 StatusOr<std::unique_ptr<Server>> Server::Open(Options options, Environment env) {
   const auto syncs = std::make_shared<RecentSyncs>();
+  // Unlike Boot(), this refuses to start, or rejoins, if the start could create a second cluster
+  // beside a running one (docs/concepts/one-cluster.md).
   MS_ASSIGN_OR_RETURN(BootResult boot,
                       BootWithoutSplit(options, env, WalOpener(options, env, syncs)));
   boot.syncs = syncs;
@@ -60,7 +62,8 @@ void Server::Start() {
   start("raft", parts_->driver, parts_->shared.raft);
   start("timer", parts_->housekeeper, parts_->shared.timer);
   start("disk", parts_->disk_monitor, parts_->shared.disk_monitor);
-  // SplitGuard works by asking other servers, which it cannot do without this function.
+  // SplitGuard stops this member if it would serve as a second cluster beside a rival. It has to
+  // ask other servers, which it cannot do without this function.
   if (parts_->env.get_from_peer) {
     start("split", parts_->split_guard, parts_->split_guard.waker());
   }
@@ -75,6 +78,7 @@ void Server::Start() {
 
 void Server::HandOver(absl::AnyInvocable<void(bool handed_over)> done) {
   parts_->shared.stopping.store(true);
+  // The deadlines that the successor gets then leave each lease time for its client to reconnect.
   parts_->lease_handover.OnShutdown();
   // `led` is read now, because the transfer clears it. Only a former leader has lease deadlines. If
   // this member still leads, for example as the only voter, there is no successor to send them to.
@@ -127,11 +131,12 @@ void Server::Stop(const std::function<void()>& before_flush) {
   // This may mark the data directory for rejoining another cluster, so no write may follow it.
   parts_->split_guard.OnStopped();
   if (parts_->shared.fatal.raised()) {
-    // The state in memory may be half applied, and a flush would make it durable.
-    return;  // After a fatal error, do not flush. The next startup replays the WAL instead.
+    // The state in memory may be half applied, and a flush would make it durable. The next startup
+    // replays the WAL instead.
+    return;
   }
-  // The process pauses here briefly. Test harnesses remove the data directory right after SIGTERM,
-  // which fails if the flush creates files in it meanwhile.
+  // The server process uses this hook to pause briefly. Test harnesses remove the data directory
+  // right after SIGTERM, which fails if the flush creates files in it meanwhile.
   if (before_flush) {
     before_flush();
   }

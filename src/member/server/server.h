@@ -1,6 +1,6 @@
-// member::Server is one cluster member. A member combines the Raft core, the WAL, the store, leases,
-// membership and watches. The gRPC and HTTP layers (src/api) reach all of these through this class.
-// components.h shows how the parts are connected.
+// member::Server is one cluster member. A member combines the Raft core, the WAL, the store,
+// leases, membership and watches. The gRPC and HTTP layers (src/api) reach all of these through
+// this class. components.h shows how the parts are connected.
 //
 // Role        A write passes from Propose() to RaftDriver (raft thread), WalTask (wal thread) and
 //             Applier (apply thread), which sends the result to the write's Responder.
@@ -102,7 +102,8 @@ struct MemberStatus {
 
 // The member state from which /health, /livez, /readyz and grpc.health.v1 compute their responses.
 struct HealthInfo {
-  // Returns `stall` as an error text for any client, and therefore without the advice.
+  // Returns `stall` as an error text for any client, and therefore without the advice, which can
+  // reveal a directory name.
   std::string StallError() const {
     return "mainstay: this member " + stall.substr(0, stall.find(':'));
   }
@@ -122,7 +123,8 @@ struct HealthInfo {
   // The member is behind, and the snapshot does not fit its disk.
   bool snapshot_lacks_space = false;
   // False if clients should use another member. That is the case if this member has had a fatal
-  // error, its disk is full, its store is faulty, or a stall has lasted for Options::lasting_stall().
+  // error, its disk is full, its store is faulty, or a stall has lasted for
+  // Options::lasting_stall().
   bool serving = true;
   // The current stall as a phrase that continues the member's name, or an empty string. Advice for
   // the operator may follow after a colon. It can name a directory.
@@ -157,8 +159,8 @@ class Server {
   // the WAL, take part in elections and publish the member's client URLs.
   void Start();
   // Shuts down gracefully: rejects new requests with kStopped, finishes or fails the pending ones,
-  // flushes the store and closes the WAL. Calling it again has no effect. If `before_flush` is set, it
-  // runs when the tasks have ended and before the shutdown creates any file.
+  // flushes the store and closes the WAL. Calling it again has no effect. If `before_flush` is set,
+  // it runs when the tasks have ended and before the shutdown creates any file.
   // REQUIRES: No other call is in progress, and the RPC event loops make no further calls.
   void Stop(const std::function<void()>& before_flush = nullptr);
 
@@ -222,9 +224,9 @@ class Server {
   // Proposes a batch of requests to Raft. Each result goes to the proposal's Responder once this
   // member has applied the request.
   //
-  // A proposal fails without being proposed with kRequestTooLarge, kNoSpace, kPrefixQuota, kStoreFault
-  // or kStopped. Under overload it waits for its turn, and fails with kTooManyRequests if the wait is
-  // too long. Connections take turns by RequestInfo::client_address.
+  // A proposal fails without being proposed with kRequestTooLarge, kNoSpace, kPrefixQuota,
+  // kStoreFault or kStopped. Under overload it waits for its turn, and fails with kTooManyRequests
+  // if the wait is too long. Connections take turns by RequestInfo::client_address.
   //
   // While there is no leader, a proposal waits. At its deadline it fails with
   // kContextDeadlineExceeded, or with kNoLeader if it was still waiting for its turn.
@@ -236,8 +238,9 @@ class Server {
   // Returns kOk if `request` fits in the quota. Otherwise raises the NOSPACE alarm and returns
   // kNoSpace. Only Put, Txn and LeaseGrant use up quota. The RPC layer calls this before it
   // validates a request, because etcd checks the quota first.
-  // The result is always kOk unless SpaceState::quota_raises_alarm(). It is also kOk with
-  // authentication, because the permission comes first. Propose() then checks the space.
+  // The result is always kOk unless the quota works as in etcd, through a stored alarm
+  // (SpaceState::quota_raises_alarm()). It is also kOk with authentication, so that a client
+  // without permission cannot raise the alarm. Propose() then checks the space.
   Error CheckQuota(RequestKind kind, std::string_view request);
   // Returns the alarms that were raised through Raft. A full store is not among them.
   const Alarms& stored_alarms() const;
@@ -278,13 +281,14 @@ class Server {
   // does not exist. Fails with kNoLeader, kTimeout, kNotPrimaryLessor, kTooManyRequests,
   // kStoreFault or kStopped.
   void LeaseRenew(LeaseId id, Responder responder);
-  // Queries the leader for a lease's remaining time. Responds with a LeaseTimeToLiveResult, whose TTL
-  // is in seconds, or -1 if the lease does not exist. Fails with the errors of ReadBarrier().
+  // Queries the leader for a lease's remaining time. Responds with a LeaseTimeToLiveResult, whose
+  // TTL is in seconds, or -1 if the lease does not exist. Fails with the errors of ReadBarrier().
   void LeaseTimeToLive(LeaseId id, Responder responder);
   // Returns this member's copy of the leases. Reading it is not linearizable.
   const lease::Lessor& lessor() const;
-  // Responds once View() lacks the keys of every lease that lessor() has dropped. Call this method between
-  // listing the leases and telling a client. Fails with kTooManyRequests, kStoreFault or kStopped.
+  // Responds once View() lacks the keys of every lease that lessor() has dropped. Call this method
+  // between listing the leases and telling a client, which could otherwise hear that a lock's lease
+  // is gone and still find the lock held. Fails with kTooManyRequests, kStoreFault or kStopped.
   void AwaitRevocations(Responder responder);
   // Returns this member's store, which knows the keys of each lease.
   const mvcc::Store& store() const;

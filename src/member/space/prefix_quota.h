@@ -28,10 +28,10 @@ std::optional<std::string_view> MatchKeyPattern(std::string_view pattern, std::s
 bool HasValidWildcards(std::string_view pattern);
 
 struct PrefixQuota {
-  std::string pattern;  // A key pattern. Each matching prefix has its own limits.
-  int64_t bytes = 0;    // The limit on live bytes, or 0 for no limit.
-  int64_t keys = 0;     // The limit on the number of keys, or 0 for no limit.
-  bool warn_only = false;
+  std::string pattern;     // A key pattern. Each matching prefix has its own limits.
+  int64_t bytes = 0;       // The limit on live bytes, or 0 for no limit.
+  int64_t keys = 0;        // The limit on the number of keys, or 0 for no limit.
+  bool warn_only = false;  // A write beyond a limit is logged and counted, but not refused.
 
   std::optional<std::string_view> Match(std::string_view key) const {
     return MatchKeyPattern(pattern, key);

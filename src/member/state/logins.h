@@ -6,8 +6,8 @@
 //             applier calls Apply() for that entry on every member.
 // Threads     All methods are thread-safe.
 // Ownership   Logins borrows the auth store, the options, the clock and the random source.
-// Errors      Methods fail with kInvalidAuthToken, kAuthNotEnabled, kAuthFailed, kNoPasswordUser or
-//             kVerifyOnly.
+// Errors      Methods fail with kInvalidAuthToken, kAuthOldRevision, kAuthNotEnabled, kAuthFailed,
+//             kNoPasswordUser or kVerifyOnly (the JWT options have no key for signing).
 // Sources     etcd, server/auth/store.go.
 #pragma once
 

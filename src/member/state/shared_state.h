@@ -121,9 +121,12 @@ struct SharedState {
 
   // ---- Written by the raft thread
   Leadership leadership;
+  // The revocations that are in the log but may not be applied yet. The leader must not renew such
+  // a lease, because a follower may already have told its client that the lease is gone.
   LoggedRevocations revocations;
   std::atomic<uint64_t> commit_index{0};
   // ---- Written by the wal thread
+  // The number of the last WalItem that is durable. Raft acknowledges entries and votes only then.
   std::atomic<uint64_t> persisted_seq{0};
   std::atomic<uint64_t> wal_bytes{0};       // The size of the entries written since startup.
   std::atomic<uint64_t> wal_last_index{0};  // The last entry written since startup, or 0.
@@ -147,6 +150,7 @@ struct SharedState {
   // entry as the time of the write. While it catches up, that would give old writes a wrong time.
   std::atomic<MonoTime> in_sync_until{MonoTime(0)};
   // ---- Written by the threads that admit or complete a linearizable read
+  // The unfinished reads on all threads, so that kReadsPendingMax can bound their memory.
   std::atomic<uint64_t> reads_pending{0};
   // ---- Written by the member when it starts and stops
   std::atomic<bool> accepting{false};  // True while the member accepts requests.

@@ -143,9 +143,9 @@ NetworkImpl::Running::Running(NetworkImpl& network, net::Loop& loop, Host& host,
       posts(loop,
             {.tls = network.client_tls_.get(),
              // Other requests are less urgent, and get longer times. The dial timeout is etcd's.
-             // Half of `silence` is 7/16 of an election timeout. It is a compromise: two more dials
-             // fit into an election timeout, but many concurrent calls to a dead peer open few
-             // extra sockets.
+             // `silence` is the time after which a silent stream is replaced, and half of it is
+             // normally 7/16 of an election timeout. It is a compromise: two more dials fit into an
+             // election timeout, but many concurrent calls to a dead peer open few extra sockets.
              .dial_timeout = std::chrono::seconds(1) + network.options_.election_timeout,
              .redial_interval = network.times_.silence / 2,
              .handshake_timeout = ServerSettings(network.options_).handshake_timeout,
@@ -184,8 +184,8 @@ Status NetworkImpl::Listen() {
     listener.unix_socket = url.unix_socket;
     listener.plaintext = !url.tls;
     listener.tls = url.tls ? server_tls_.get() : nullptr;
-    // Check that a client's certificate matches its IP address, if that check is enabled. Skip the
-    // check on a Unix socket, where clients have no IP address.
+    // As in etcd, a client's certificate must match its IP address, so that a copied certificate
+    // does not work from another host. Clients on a Unix socket have no IP address to check.
     listener.address_check =
         options_.check_client_san && !url.unix_socket ? &address_check_ : nullptr;
     // rafthttp is plain HTTP/1.1, and the peer port serves no gRPC.
@@ -324,6 +324,7 @@ void NetworkImpl::SendCall(MemberId to,
     if (gate_ != nullptr) {
       return gate_->Post(
           [this, to, call = std::move(call), timeout, done = std::move(done)]() mutable {
+            // Unlike a snapshot, a call may go to a server that is not in the member list yet.
             Link* const link = running_->links.Find(to);
             running_->caller.SendCall(
                 to, link != nullptr ? link->picker().InOrder() : std::vector<net::Url>(),

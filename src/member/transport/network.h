@@ -3,7 +3,7 @@
 // form one cluster. See docs/internals/peer-protocol.md.
 //
 // Role        The process first creates the Network, which binds the peer port. It then passes the
-//             Network to member::Member.
+//             Network to member::Server.
 // Threads     The thread-safety rules are those of Peers. All peer connections run on a dedicated
 //             event loop named "peer", so client load never delays a Raft heartbeat. Host methods
 //             are called on that loop and must not block.

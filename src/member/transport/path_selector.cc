@@ -119,6 +119,8 @@ bool PathSelector::OnPing(Path path, const Ping& ping, MonoTime now) {
     late_at_ = *tick_;
   }
   incoming.resting = ping.resting;
+  // No large message is holding back the pings, so the count for SeesQueue() starts over. Setting
+  // `full_at` keeps this tick from counting as full.
   incoming.full_ticks = 0;
   incoming.full_at = *tick_;
   incoming.bytes = 0;
@@ -198,7 +200,8 @@ bool PathSelector::Calm() const {
 }
 
 bool PathSelector::PlanPing(bool resting) {
-  // Pings take a notable share of a slow link, and frequent ones are of no use to a patient peer.
+  // Pings take a notable share of a slow link, and frequent ones are of no use while a path may be
+  // silent for three election timeouts (I3).
   resting = resting || Slowed();
   if (resting) {
     rested_at_ = *tick_;

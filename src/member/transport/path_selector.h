@@ -11,6 +11,11 @@
 //
 // An idle member "rests": it skips most pings, which saves processor time.
 //
+// The two streams are rafthttp's: one carries the appends, and the `message` stream all other Raft
+// messages. The third Channel consists of POST requests. A tick is one heartbeat interval. The
+// router (router.h) owns one PathSelector for each peer, and sends the pings. etcd has no router,
+// so it sends no pings and cannot use a detour.
+//
 // Invariants  I1 A path counts as broken only if it is silent while another path delivers newer
 //                pings. A peer that is dead, paused or flooded therefore causes no detour.
 //             I2 Waiting is counted in this member's ticks, so its own pause does not count.
@@ -58,15 +63,15 @@ struct Path {
   Channel channel = Channel::kMessages;  // It has no meaning for a relayed path.
 };
 
-// See mainstay.EnvelopeHeader.Ping.
+// A ping from A to B. It travels as mainstay.EnvelopeHeader.Ping.
 struct Ping {
-  int64_t tick = 0;
-  MonoTime sent{};
-  MonoTime echo{};
-  std::chrono::nanoseconds held{};
-  std::vector<Path> working{};
-  bool lossy = false;
-  bool resting = false;
+  int64_t tick = 0;                 // A's tick count.
+  MonoTime sent{};                  // The time on A's clock.
+  MonoTime echo{};                  // The `sent` of the newest ping that A has received from B.
+  std::chrono::nanoseconds held{};  // How long ago that ping arrived.
+  std::vector<Path> working{};      // The paths on which A hears B.
+  bool lossy = false;               // B's streams to A have repeatedly been late.
+  bool resting = false;             // A may skip the pings of the next few ticks.
 };
 
 class PathSelector {
@@ -76,7 +81,8 @@ class PathSelector {
 
   // ---- Input
 
-  // Must be called after each increase of the tick count. `congested` is as in PathStatus.
+  // Must be called after each increase of the tick count. `congested` says that a full queue or a
+  // lack of processor time may be delaying messages (I3).
   void Tick(bool congested);
   // Records that something from the peer has arrived on `path`. A path that delivers bytes is not
   // broken, even if its pings are stuck behind a large message.
@@ -127,11 +133,14 @@ class PathSelector {
   // Returns true if the peer's router has not been heard for an election timeout, or for three
   // during congestion.
   bool Silent() const { return Since(heard_at_) > (Patient() ? steady_ : election_); }
-  // Returns true if a stream in either direction has recently been silent or bypassed.
+  // Returns true if a stream in either direction has recently been silent or bypassed. Calls then
+  // travel in envelopes, because an HTTP request might hang on the same link.
   bool Troubled() const { return Since(troubled_at_) <= steady_; }
-  // Returns true if envelopes may recently have been lost.
+  // Returns true if envelopes may recently have been lost. The router then repeats lease renewals,
+  // which cannot wait for their timeout.
   bool MayHaveLost() const { return Troubled() || Since(interrupted_at_) <= election_; }
-  // Returns since when pings have been arriving on other paths than the streams, or kNever.
+  // Returns since when pings have been arriving on other paths than the streams, or kNever. A peer
+  // that is reachable only on a detour thus still counts as active.
   MonoTime detour_heard_since() const { return detour_heard_since_; }
   PathStatus status() const;
 
