@@ -1,6 +1,12 @@
 // Implements log replication in raft::Core. The leader sends entries, heartbeats and snapshots, and
 // advances the commit index. Followers append the entries and acknowledge them.
 //
+// As in etcd, a Progress (progress.h) holds the leader's state for one follower. The leader
+// "probes" with one message at a time until it knows where the logs match, and then "replicates"
+// with as many as fit in the in-flight "window". An input only sets Progress::pending_send, and
+// FlushAppends() sends once for all inputs. kIfNews sends only new entries or a new commit index.
+// kAlways sends even an empty message, to get a response.
+//
 // Sources     Raft paper 5.3, 5.4.2 and 7. Raft thesis 10.2.
 #include <algorithm>
 #include <utility>
@@ -170,8 +176,11 @@ ProposeResult Core::AppendProposals(std::vector<Proposal>&& proposals) {
 
 // Returns true if the leader may append the configuration change in `entry`. Only one change may be
 // pending at a time, so that the old and new majorities overlap (Raft thesis 4.1). A change that
-// does not decode could be committed, but no member could apply it. A change that keeps the voters
-// is always allowed, because a change of places is how a displaced voter comes to count again.
+// does not decode could be committed, but no member could apply it. MayChangeVotersTo() refuses a
+// change that leaves a displaced voter without a majority of voters that hold their places. Only
+// such a majority can give it its place, so the cluster would stop for good. A change that keeps
+// the voters is always allowed, because a change of places is how a displaced voter comes to count
+// again.
 bool Core::ConfChangeFits(const Entry& entry) const {
   if (!DecodeChangeOf(entry).ok() || pending_conf_index_ > log_.applied()) {
     return false;
@@ -218,7 +227,9 @@ void Core::FlushPeer(MemberId id, Progress* progress) {
 }
 
 bool Core::SendAppend(MemberId id, Progress* progress, bool even_empty) {
-  // While a WAL read or a snapshot is being prepared, going on would request it a second time.
+  // A paused follower has yet to respond to a probe, a snapshot or a full window, and more messages
+  // would only queue up behind it. While a WAL read or a snapshot is being prepared, going on would
+  // request it a second time.
   if (progress->paused() || progress->log_requested || progress->snapshot_requested) {
     return false;
   }
@@ -338,12 +349,17 @@ Progress* Core::FindProgress(MemberId id) {
   return at == progress_.end() ? nullptr : &at->second;
 }
 
+// A displaced directory counts as having no entries. It may have forgotten a vote in a later term,
+// and would help a deposed leader to commit.
 Index Core::FindMatch(MemberId id) const {
   const auto at = progress_.find(id);
   return at != progress_.end() && Counts(id, at->second.directory) ? at->second.match() : Index(0);
 }
 
 void Core::HandleAppendResponse(const Message& message) {
+  // AcceptResponse() (places.cc) drops the response of a non-member, and that of a displaced
+  // directory while the holder is active. It resets the Progress if the sender's directory has
+  // changed, or the new directory would count for entries that only the old one had.
   Progress* progress = AcceptResponse(message);
   if (progress == nullptr) {
     return;
@@ -386,6 +402,7 @@ void Core::HandleRejection(const Message& message, Progress* progress) {
   if (message.log_term > Term(0)) {
     hint = log_.LastNotAbove(hint, message.log_term).index;
   }
+  // An outdated rejection is ignored, or entries that have arrived since would be sent again.
   if (!progress->MaybeDecrease(message.index, hint)) {
     return;
   }
@@ -447,8 +464,10 @@ void Core::TransferLeader(MemberId to) {
 
 void Core::HandleTransfer(MemberId to) {
   Progress* progress = FindProgress(to);
-  // A repeated request must not restart the timer, or proposals could stay blocked forever. A
-  // request for another eligible member ends the transfer in progress, as in etcd.
+  // MaySucceed() is false for a non-member, a learner and a displaced directory. They cannot win an
+  // election, so a transfer would only block proposals. A repeated request must not restart the
+  // timer, or proposals could stay blocked forever. A request for another eligible member ends the
+  // transfer in progress, as in etcd.
   if (!MaySucceed(to) || to == transferee_) {
     return;
   }
@@ -519,6 +538,8 @@ void Core::ReportUnreachable(MemberId peer) {
 
 void Core::ReportRelayed(MemberId peer, bool relayed) {
   if (Progress* progress = FindProgress(peer)) {
+    // A large window would hold up the relay's own appends on the shared connection. With two
+    // messages, one travels while the other is being acknowledged.
     progress->LimitWindow(relayed ? 2 * options_.message_bytes_max : options_.inflight_bytes_max);
   }
 }
@@ -565,6 +586,8 @@ void Core::HandleAppend(Message&& message) {
   if (!AreInOrder(message)) {
     return;
   }
+  // A conflict stops this member (Output::conflict). Following the leader would hide the loss of a
+  // committed write.
   if (ContradictsCommitted(message)) {
     conflict_ = Conflict::kHistoryDiffers;
     return;

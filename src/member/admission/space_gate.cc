@@ -1,5 +1,10 @@
 // space_gate.h explains the margins and the writes in flight, and states the invariants. A write's
 // "cost" is the most disk space that it needs (member/control/disk_plan.h).
+//
+// A Fill compares the store's size with its "limit", which the quota, the disk or the index budget
+// sets, whichever would run out first. The store is "almost full" from 80% of the limit, and "full"
+// from 100%. Fill::HistoryMatters() is true if compacting all history would free at least 1% of the
+// limit and leave the store below it.
 #include "member/admission/space_gate.h"
 
 #include <algorithm>
@@ -199,7 +204,8 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
   }
   // Members finish a compaction at different times. Let A finish first and admit writes into the
   // freed space. B applies those writes while it still compacts, so it seems to be full. Its
-  // clients should wait for that moment, and not get kNoSpace.
+  // clients should wait for that moment, and not get kNoSpace. If the history is too small to make
+  // room, they would wait in vain, and are refused.
   const auto compaction_makes_room = [&] {
     return store_.published_compacting() &&
            fill.HistoryMatters(store_.View().UsageOfPrefix("").history_bytes);
@@ -212,7 +218,8 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
                             "compact, or give the members more memory"
                           : ""};
   }
-  // The write lacks only its margin, or the space of the writes in flight (I2).
+  // The write lacks only its margin, the space of the writes in flight (I2), or the end of that
+  // compaction. The 1 avoids a division by zero with a tiny limit.
   const int64_t queue = std::min(margin / (fill.limit / (4 * kWaitQueues) + 1), kWaitQueues - 1);
   return {.action = Action::kWait, .queue = static_cast<int>(queue)};
 }
@@ -220,8 +227,9 @@ SpaceGate::Verdict SpaceGate::DecideOrdinary(const SpaceClaim& claim,
 int64_t SpaceGate::MarginOf(const SpaceClaim& claim, const Fill& fill, MonoTime now) {
   const mvcc::ReadView view = store_.View();
   const mvcc::Usage total = view.UsageOfPrefix("");
-  // A margin makes writes wait for a compaction. If none would help or none is allowed, they would
-  // wait in vain, and the last percent of the store could never be used.
+  // A margin makes writes wait for a compaction. If none would help, or none is allowed or can be
+  // planned yet (MayCompactAt()), they would wait in vain, and the last percent of the store could
+  // never be used.
   if (!fill.HistoryMatters(total.history_bytes) || !space_.MayCompactAt(view.revision())) {
     return 0;
   }
@@ -257,6 +265,8 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
   const auto kind = static_cast<size_t>(*claim.vital);
   ReservePart& part = reserve_[kind];
   const int64_t size = space_.reserve_bytes() / 16 * kReserveSixteenths[kind];
+  // The room is smaller for a key whose levels have already taken much, so that a flood in one
+  // directory cannot use up the part for all others (reserve.h).
   const int64_t room = part.RoomFor(claim.key, size);
   // A deletion step rewrites the whole object. It needs only one free byte, because an object that
   // is larger than the part could otherwise never be deleted.
@@ -265,9 +275,10 @@ bool SpaceGate::TakeReserve(const SpaceClaim& claim) {
   const int64_t grown = LiveGrowth(view);
   // Ask for a compaction when a quarter of the part is left, which the renewals use until the
   // compaction ends. It deletes history, so it must give back a useful amount, here a sixteenth of
-  // the part. It covers only the older half of the writes, so that watchers keep the newest
-  // history. The store must also be near its limit. Otherwise renewals in a branch that never runs
-  // could cause a compaction in a store at 80%.
+  // the part. It aims at the older half of the writes, so that watchers keep the newest history. A
+  // compaction below the oldest write (`revision_min`) would give back nothing. The store must also
+  // be near its limit. Otherwise renewals in a branch that never runs could cause a compaction in a
+  // store at 80%.
   const bool running_low = room < size / 4;
   if (running_low && part.ReleasableBytes(grown) > size / 16 && IsNearLimit(space_.fill())) {
     space_.AddDemand({.revision = part.median_revision(), .revision_min = part.oldest_revision()});
@@ -310,7 +321,9 @@ void SpaceGate::ReleaseReserve() {
   }
   const int64_t grown = LiveGrowth(view);
   // The compact revision advances when a compaction begins, but the space is free only at its end.
-  // The writes in flight count as growth, because the view does not show them yet.
+  // Release() gives back what the compacted writes took, except as much as the live data has grown,
+  // which still takes space. The writes in flight count as growth, because the view does not show
+  // them yet.
   if (!store_.published_compacting()) {
     for (ReservePart& part : reserve_) {
       part.Release(view.compact_revision(), grown + bytes_in_flight_);

@@ -14,6 +14,8 @@ namespace mainstay::member {
 void Applier::BeginConf(ApplyItem&& item) {
   StatusOr<raft::ConfChange> effect = raft::DecodeChangeOf(item.entry);
   if (!effect.ok()) {
+    // Other members may understand the change. If this one skipped it, it would count majorities
+    // among other voters than they do, so it stops.
     return StopAt(item, effect.status());
   }
   ConfWait& wait = conf_wait_.emplace(ConfWait{});
@@ -58,6 +60,8 @@ bool Applier::FinishConf() {
   }
   last_ = wait.item.entry.id();
   ++batch_entries_;
+  // The state hash takes the changes that this entry has added to the batch so far, so that members
+  // with different member lists are found to have diverged.
   hash_.Add(last_, batch_, changes_before);
   if (state.ok() && *state != conf_state_) {
     // The places are stored here, because a change of places counts as refused (see BeginConf())
@@ -93,8 +97,8 @@ bool Applier::FinishConf() {
 }
 
 void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state) {
-  // The alarms of a removed member stay until they are disarmed, as in etcd. If they ended here, this
-  // member would apply the next put, and the etcd members of a mixed cluster would refuse it.
+  // The alarms of a removed member stay until they are disarmed, as in etcd. If they ended here,
+  // this member would apply the next put, and the etcd members of a mixed cluster would refuse it.
   p_.state.cluster.Apply(wait.change, batch_);
   const std::shared_ptr<const membership::View> view = p_.state.cluster.view();
   const membership::Member* member = view->Find(wait.change.id);
@@ -105,8 +109,11 @@ void Applier::ApplyMembership(const ConfWait& wait, const raft::ConfState& state
       .Hex("peer-id", wait.change.id.value())
       .Bool("is-learner", member != nullptr && member->is_learner);
   if (wait.change.type == membership::ChangeType::kRemoveNode && wait.change.id == p_.state.self) {
+    // This shuts the member down. It gets no more entries, and would serve ever staler data.
     listener_.OnRemoved();
   }
+  // The first call refreshes what the applier derives from the membership, such as the learner flag
+  // and the metrics. The second makes the transport connect to new members and drop removed ones.
   OnClusterChanged();
   listener_.OnMembersChanged();
   // A restart reads the voters from here, because the WAL may no longer have this entry.

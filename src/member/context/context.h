@@ -2,6 +2,9 @@
 // state, the member list and the member's own ID. It holds no components. A component names those
 // that it uses in its constructor.
 //
+// A Round (round.h) is a coroutine on the timer thread. It starts work on another thread, and
+// awaits a Pending, whose result comes back to the timer thread through `mailbox`.
+//
 // Threads     All methods are thread-safe and do not block.
 // Ownership   The context outlives the components, and everything in it outlives the context.
 #pragma once
@@ -26,9 +29,10 @@ namespace mainstay::member {
 struct Context {
   // Returns the IDs of all other members, including learners, in ascending order.
   std::vector<MemberId> Others() const { return cluster.view()->Others(self); }
-  // Returns those of them that are known to run etcd (see LatestReport::runs_etcd).
+  // Returns those of them that are known to run etcd. A silent member is not among them, because it
+  // may be a Mainstay member that is down.
   std::vector<MemberId> EtcdMembers() const;
-  // Starts FanOut() for a Round.
+  // Sends `call` to all `members` in parallel, and collects their responses for a Round.
   Pending<MemberResponses> Ask(const std::vector<MemberId>& members,
                                const transport::Call& call,
                                std::chrono::nanoseconds timeout) const;
@@ -40,8 +44,9 @@ struct Context {
   FileSystem& files;
   Random& random;
   MetricRegistry& metrics;
-  // The pools of the Environment. Both are closed before any component is destroyed, so a job may
-  // use its component.
+  // The pools of the Environment. Jobs whose duration grows with the store go to
+  // `maintenance_pool`, so that they do not hold up the short ones in `pool`. Both are closed
+  // before any component is destroyed, so a job may use its component.
   WorkPool& pool;
   WorkPool& maintenance_pool;
   transport::Peers& peers;

@@ -35,8 +35,11 @@ struct LinkRating {
   bool quorum_unsteady = false;  // The same, for links that are lossy or unsteady.
   // See the fields of Fitness that have the same names. `relayed` is true if some voter is reached
   // only through a relay. `dials_all` is true if this member has opened a connection to every voter
-  // that it hears, which a leader needs in order to send snapshots.
+  // that it hears, which a leader needs in order to send snapshots. `quorum_without_leader` is true
+  // if it reaches a quorum without the leader, which can then step down without leaving the cluster
+  // leaderless.
   bool clean_quorum = false, relayed = false, quorum_without_leader = false, dials_all = true;
+  // The time in which this member hears from a quorum, or nullopt if too few links are measured.
   std::optional<Span> round_trip{};
 };
 

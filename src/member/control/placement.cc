@@ -64,7 +64,8 @@ bool IsFarther(const Readings& r, const Fitness& a, const Fitness& b) {
   return a.round_trip && b.round_trip && *a.round_trip > 2 * *b.round_trip + r.heartbeat / 10;
 }
 
-// Returns true if `peer` is a voter that has recently responded to a heartbeat.
+// Returns true if `peer` is a voter that has recently responded to a heartbeat. One that has been
+// silent for an election timeout may be down, and a transfer to it would only block writes.
 bool Responds(const Readings& r, const PeerReading& peer) {
   return peer.voter && peer.silence <= r.election_timeout;
 }
@@ -162,10 +163,11 @@ MemberId ForFullDisk(const Readings& r) {
   MemberId successor;
   int64_t limit = r.store_bytes + kSuccessorUnitsMin * r.disk_unit;
   for (const PeerReading& peer : r.peers) {
-    // An old report may show space that has been used since, or come from a member that is down.
-    // If C has given up its store to make room for a snapshot, it reports the most space but cannot
+    // An old report may show space that has been used since, or come from a member that is down. If
+    // C has given up its store to make room for a snapshot, it reports the most space but cannot
     // lead. A would try again after each pause, and each attempt would hold up writes for an
-    // election timeout.
+    // election timeout. A follower that is out of space itself reports the limit 0, so it is never
+    // chosen.
     const bool eligible = peer.voter && !peer.needs_snapshot && peer.latest.recent;
     if (eligible && peer.latest.report->space.current_disk_limit > limit) {
       successor = peer.id;
@@ -201,6 +203,8 @@ MemberId ForUndeliveredEntries(const Readings& r) {
   // A new leader is not to blame for the time before its election.
   const Span stall = std::min(r.commit_still, r.led_for);
   // During congestion, the entries are probably still arriving. A new leader would send them again.
+  // Less than an election timeout may be an ordinary slow commit. And this rule abdicates, which
+  // would leave no leader at all if the others cannot elect one.
   if (stall < r.election_timeout || r.congested() || !OthersHaveQuorum(r)) {
     return {};
   }
@@ -380,6 +384,7 @@ std::optional<Handover> DueHandover(PlacementState& state,
     const Rule& rule = rules[i];
     Span& held_for = state.rule_held_for[i];
     held_for = rule.handover.successor == MemberId(0) ? Span(0) : held_for + tick;
+    // The floor of one tick is defensive: with a duration of 0, a rule would always be due.
     if (held_for >= std::max(rule.duration_min, tick) && !rule.pause->Paused(r.time)) {
       rule.pause->Failed(r.time);  // Starts the pause.
       Handover handover = rule.handover;

@@ -24,8 +24,9 @@ inline constexpr char kDirectoryIdFile[] = "/directory.id";
 // The version number of the data directory's format that this version writes.
 inline constexpr unsigned kDataDirFormat = 4;
 
-// The member ID, the cluster ID and a random instance number. Startup compares the copies, so that
-// a WAL or store from another directory is never combined with this one.
+// The member ID, the cluster ID and a random instance number, which tells apart two directories
+// that were created with the same flags. Startup compares the copies, so that a WAL or store from
+// another directory is never combined with this one.
 using LogIdentity = wal::Metadata;
 
 // Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
@@ -39,7 +40,9 @@ Status WriteMemberId(FileSystem& files, const std::string& dir, const LogIdentit
 
 // Returns the ID of the data directory, or 0 if its file is absent or damaged. Raft counts a
 // member's votes only from the directory with this ID, so that an emptied directory cannot vote in
-// the name of the old one (raft/places.cc).
+// the name of the old one (raft/places.cc). Unlike ReadMemberId(), this function returns a read
+// error. Its cause, such as a wrong file owner, may affect all members, and new IDs on all of them
+// would leave no quorum.
 StatusOr<uint64_t> ReadDirectoryId(FileSystem& files, const std::string& member_dir);
 // Writes the ID of the data directory. The file is durable when this returns.
 Status WriteDirectoryId(FileSystem& files, const std::string& member_dir, uint64_t id);

@@ -63,6 +63,9 @@ StatusOr<std::unique_ptr<lease::Lessor>> LoadLessor(const backend::Backend& back
   lessor.revoke_retry = options.request_timeout();
   lessor.checkpoints = options.lease_checkpoint;
   lessor.hint_interval = options.lease_hint_interval;
+  // The backend does not say when a lease was granted, so each counts as changed at this index. A
+  // hint (a remaining TTL in the Raft log) from before it is ignored, because it may predate a
+  // renewal or a new grant, and would end the lease early.
   lessor.loaded_index = backend.applied().index;
   // Clients cannot renew while this process is paused, so that time must not expire their leases.
   lessor.discount_pauses = true;

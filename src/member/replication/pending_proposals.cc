@@ -137,7 +137,8 @@ void PendingProposals::DropAbandoned() {
 
 // Leader A decides that a lease has expired, and is deposed before it proposes the revocation. The
 // new leader B renews the lease. If A now forwarded its proposal, B would revoke a live lease. A
-// held batch with a stamp has an `only_term` too (I1 in proposal_stamps.h).
+// held batch with a stamp has an `only_term` too. Another leader would not know the stamp, and
+// could append the batch in addition to its sender's repetition (I1 in proposal_stamps.h).
 void PendingProposals::RefuseOtherTerms() {
   std::erase_if(held_, [&](PendingProposal& p) {
     const bool fits = p.only_term == Term(0) ||
@@ -168,7 +169,8 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
     last_conf_change_ = entry.index.Prev();  // A snapshot may hide a change.
   }
   // A gap in the indexes means that a snapshot has replaced entries. The stamps must learn of that
-  // first, or the proposals in the snapshot would count as lost.
+  // first, or the proposals in the snapshot would count as lost, be proposed again and be applied
+  // twice.
   if (std::exchange(last_committed_, entry.index).Next() != entry.index) {
     stamps_.OnEntriesSkipped(entry.term);
   }
@@ -195,8 +197,11 @@ std::optional<Waiter> PendingProposals::OnCommitted(const raft::Entry& entry, Mo
     std::optional<Waiter> waiter = waiters_.Take(PeekRequestId(entry.data.view()));
     if (waiter) {
       scheduler_.OnCommitted(*waiter, entry.index, now);
+      // Frees the copy that was kept for a repetition now, instead of at the next tick.
       stamps_.Trim();
     } else {
+      // The scheduler then keeps the write window short, or a flood through this member would delay
+      // the clients of the other members.
       scheduler_.OnForeignWrite(now);
     }
     return waiter;
@@ -230,14 +235,16 @@ void PendingProposals::ProposeLostAgain(Term term) {
 
 void PendingProposals::OnNewLeader(MonoTime now) {
   if (std::exchange(last_leader_term_, c_.core.term()) == c_.core.term()) {
-    // The same leader is back, and what was sent to it in the meantime may be lost.
+    // The same leader is back, and what was sent to it in the meantime may be lost. The stamps find
+    // out what is missing, and repeat it.
     return stamps_.OnReconnected();
   }
   unsettled_leader_since_ = now;
   MS_PLANT(kReproposeEarly, ProposeLostAgain(c_.core.term()));
   // The scheduler limits the writes in flight (its "write window"). Writes without a stamp may have
   // vanished with the old leader, and would keep new writes out until they time out. Writes with a
-  // stamp will commit or be repeated, so they still count.
+  // stamp will commit or be repeated, so they still count. awaits_proof() is true while such a
+  // write of an earlier term has neither committed nor been proven lost.
   if (!stamps_.awaits_proof()) {
     scheduler_.Abandon(kNever);
   }
@@ -252,9 +259,9 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   }
   stamps_.Tick(now);
   // A leader can drop a proposal without notice. After an election timeout, such a proposal must no
-  // longer keep the write window closed. While the stamps may still repeat a proposal, the window
-  // stays as it is, because more writes would only add to the backlog. An election timeout is far
-  // longer than a normal commit takes.
+  // longer keep the write window closed. While the stamps may still repeat a proposal, because the
+  // leader has not acknowledged it or its term has ended, the window stays as it is. More writes
+  // would only add to the backlog. An election timeout is far longer than a normal commit takes.
   if (stamps_.undelivered_since() == kNever && !stamps_.awaits_proof()) {
     scheduler_.Abandon(now - c_.options.election_timeout);
   }

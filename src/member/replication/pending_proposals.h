@@ -35,14 +35,16 @@ namespace mainstay::member {
 class PendingProposals {
  public:
   // If `gate` is null, the space for clients' writes is not checked. `seed` must differ at each
-  // startup.
+  // startup. It yields the session of the stamps, and the leader would drop the new batches of a
+  // repeated session as duplicates.
   PendingProposals(DriverContext& context, MetricRegistry& metrics, SpaceGate* gate, uint64_t seed);
 
   // Queues `proposals` for the raft thread. Proposals that do not fit in the queue fail with
   // kTooManyRequests.
   void Submit(std::span<PendingProposal> proposals);
   // Buffers proposals that another member forwarded, until Run() can pass them to the Raft core.
-  // DiskGuard must have admitted them. If the buffer is full, the new proposals are dropped.
+  // DiskGuard must have admitted them, because they do not pass `gate` and could otherwise fill
+  // this member's disk. If the buffer is full, the new proposals are dropped.
   void AddForwarded(std::vector<PendingProposal> proposals);
   // Passes the waiting proposals to the Raft core. Those that the core cannot accept now stay in
   // `held_`. Returns true if there were any proposals to pass.
@@ -76,6 +78,7 @@ class PendingProposals {
     uint64_t id;
     Buffer data;
     MonoTime deadline;
+    // The index at which the change was found safe for the quorum, or 0 if it needs no such check.
     Index checked_at;
   };
 

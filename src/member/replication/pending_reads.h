@@ -55,7 +55,8 @@ class PendingReads {
   Counter& slow_total_;
   Counter& failed_total_;
   Inbox<PendingRead> inbox_{c_, kReadsPendingMax};
-  uint64_t next_token_ = 1;  // The token 0 is StampSender::kProbeToken.
+  // StampSender uses the token 0 for its own ReadIndex requests, whose results do not come here.
+  uint64_t next_token_ = 1;
   // The waiting reads, grouped by ReadIndex request. The key is the request's token. Tokens
   // increase, so the oldest group is first.
   std::map<uint64_t, Group> groups_;

@@ -3,9 +3,10 @@
 // A read that arrives during a round needs the next one. If rounds ran strictly one at a time, it
 // would wait for up to two round trips, which matters on a slow network. If each read started its
 // own round, a fast network would lose the large batches that make reads cheap. So a new round may
-// start once the newest one has taken a fiftieth of the heartbeat interval (2 ms by default). On a
-// fast network, rounds end sooner and never overlap. They do not overlap during congestion either,
-// where more rounds would only take bandwidth from the entries.
+// start once the newest one has taken a fiftieth of the heartbeat interval (2 ms by default). That
+// is a round choice between the two costs. On a fast network, rounds end sooner and never overlap.
+// They do not overlap during congestion either, where more rounds would only take bandwidth from
+// the entries.
 //
 // Threads     The class is not thread-safe. It runs on the raft thread.
 // Sources     Decision D154.

@@ -81,8 +81,10 @@ bool LeaseRouter::ApplyLags() const {
 
 // Returns true if this member must confirm with a quorum that it is still the leader before it
 // responds to a lease request. For example, a leader whose process was paused may have been
-// replaced. It could then renew a lease that the new leader has long since revoked.
-// ViewIsLinearizable() holds only for the sole voter, which nobody can replace.
+// replaced. It could then renew a lease that the new leader has long since revoked. InDoubt() is
+// true if the raft thread has recently stalled, or no quorum has responded for
+// Leadership::kSilenceMax. ViewIsLinearizable() holds only for the sole voter, which nobody can
+// replace.
 bool LeaseRouter::MustConfirmLeadership() const {
   return c_.shared.leadership.InDoubt(c_.clock.Now()) && !c_.shared.ViewIsLinearizable();
 }
@@ -152,7 +154,8 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
     if (result.outcome == kExpiredWaiting) {
       // The lease has expired and is about to be revoked. Wait until the revocation is applied or
       // this member loses leadership, and then try again. The client thus learns of the expiry only
-      // after the lease's keys are deleted.
+      // after the lease's keys are deleted. The lessor limits the number of such waiters, which
+      // bounds their memory.
       if (!lessor_.WaitSettled(id, [&step] { step.Complete({}); })) {
         co_return responder.Send(Error::kTooManyRequests);
       }
@@ -194,6 +197,7 @@ Sequence LeaseRouter::TimeToLive(LeaseId id, From from, Responder responder) {
     if (from == From::kMember) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
+    // A query extends no lease, so unlike a renewal, it may be retried after its client has gone.
     leader_calls_.SendCall(TimeToLiveCall(c_.shared, id), step.responder());
     Reply from_leader = co_await step;
     // kLeaderChanged means that this member has become the leader, and must answer by itself.

@@ -7,7 +7,9 @@
 //             I2 A request that another member forwarded is never forwarded again. Two members
 //                that take each other for the leader would otherwise pass it back and forth.
 //             I3 No renewal succeeds after any member has acknowledged the revocation of its lease,
-//                unless this leader has been replaced within Leadership::kSilenceMax.
+//                unless this leader has been replaced within Leadership::kSilenceMax (1 s). The
+//                holder of a lock could otherwise believe that it still has it. The exception saves
+//                a round trip to a quorum for each renewal.
 // Threads     The methods are coroutines that may be started on any thread (see sequence.h).
 // Errors      See Server::LeaseRenew() and Server::LeaseTimeToLive().
 #pragma once

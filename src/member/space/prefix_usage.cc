@@ -70,6 +70,8 @@ QuotaUsage MeasureQuota(const mvcc::ReadView& view,
       break;
     }
     const std::optional<std::string_view> prefix = quota.Match(*key);
+    // A prefix that has a more specific quota, as "/registry/pods/" may have beside "/registry/*/",
+    // is not bound by this one. It would otherwise be listed against the wrong limit.
     if (prefix && !IsOverridden(all, quota, *prefix)) {
       // The key index also has deleted keys. A prefix with only those is not worth listing.
       if (const mvcc::Usage usage = view.UsageOfPrefix(*prefix); usage.keys > 0) {

@@ -24,8 +24,8 @@ struct PrefixUsage {
 // \xNN, and a prefix of more than 256 bytes is cut off with "...".
 std::string PrintablePrefix(std::string_view prefix);
 
-// Keys that agree in this many bytes are never split into different groups. The limit bounds the time for
-// comparing keys and the memory for the names of groups.
+// Keys that agree in this many bytes are never split into different groups. The limit bounds the
+// time for comparing keys and the memory for the names of groups.
 inline constexpr size_t kGroupPrefixBytesMax = 512;
 
 // A node in the tree of directories that `mainstayctl du` shows.
@@ -33,9 +33,10 @@ struct Subgroup {
   std::string_view prefix;
   bool is_key = false;  // If true, the group is the single key `prefix`.
 };
-// Returns the subgroup of `parent` that contains `key`. That is the key's resource if `parent`
-// is shorter than the resource's prefix. Otherwise it is the key's next directory, or the key itself. The
-// result points into `key`. REQUIRES: `key` starts with `parent`.
+// Returns the subgroup of `parent` that contains `key`. That is the key's resource, such as
+// Kubernetes' pods, if `parent` is shorter than the resource's prefix. Otherwise it is the key's
+// next directory, or the key itself. The result points into `key`. REQUIRES: `key` starts with
+// `parent`.
 Subgroup SubgroupOf(const KeySchema& schema, std::string_view parent, std::string_view key);
 
 struct SubgroupUsage {
@@ -44,18 +45,20 @@ struct SubgroupUsage {
 };
 struct SubgroupList {
   std::vector<SubgroupUsage> groups;  // In key order. The prefixes are valid as long as the view.
-  // An upper bound for Usage::bytes() of each subgroup that is missing, or 0 if the list is complete.
+  // An upper bound for Usage::bytes() of each subgroup that is missing, or 0 if the list is
+  // complete.
   int64_t skipped_bytes_max = 0;
 };
-// Measures up to `count` subgroups of `parent`, in O(count * log n) time. The list is complete if there
-// are at most count / 2 subgroups. Otherwise it has at least those with 2 / count of the parent's bytes.
+// Measures up to `count` subgroups of `parent`, in O(count * log n) time. The list is complete if
+// there are at most count / 2 subgroups. Otherwise it has at least those with 2 / count of the
+// parent's bytes.
 SubgroupList ListSubgroups(const KeySchema& schema,
                            const mvcc::ReadView& view,
                            std::string_view parent,
                            size_t count);
 
-// Returns at most `count` subgroups of the whole store, the largest first. Groups with less than 1% of
-// the store's bytes may be missing.
+// Returns at most `count` subgroups of the whole store, the largest first. Groups with less than 1%
+// of the store's bytes may be missing.
 std::vector<PrefixUsage> LargestPrefixes(const KeySchema& schema,
                                          const mvcc::ReadView& view,
                                          size_t count);

@@ -42,10 +42,16 @@ struct PendingProposal {
   // proposals. They never wait behind clients' writes, so that a flood cannot hold back a lease
   // expiry or a compaction.
   uint64_t connection = 0;
-  int64_t work_bytes = 0;               // See Proposal::work_bytes.
-  int64_t store_bytes_max = INT64_MAX;  // Follows from Proposal::growth_bytes_max.
-  Index checked_at = {};                // See raft::Proposal::checked_at.
-  SpaceClaim claim = {};                // Set for a client's write. It points into `data`.
+  // An estimate of the stored bytes that applying the entry will read. A short transaction can read
+  // much, so its own size does not show how long it occupies the applier.
+  int64_t work_bytes = 0;
+  // The estimate holds up to this size of the store. Beyond it, a write that still waits for its
+  // turn is refused, because its keys may have become large enough to stall the applier.
+  int64_t store_bytes_max = INT64_MAX;
+  // For a configuration change, the index at which it was found safe, or 0. The leader drops it if
+  // another change has come since, because two removals that are each safe can lose the quorum.
+  Index checked_at = {};
+  SpaceClaim claim = {};  // Set for a client's write. It points into `data`.
 };
 
 // A linearizable read that is waiting for its read index. If too many reads are waiting, the client

@@ -16,7 +16,8 @@ constexpr size_t kPostBytes = 1 << 20;
 }  // namespace
 
 void EnvelopePoster::Offer(raft::Message& envelope) {
-  // The limits keep a slow peer from using up this member's memory. Raft repeats what is dropped.
+  // The limits keep a slow peer from using up this member's memory. During a pause, the peer would
+  // only reject the envelope (see `rejections_`). Raft repeats what is dropped.
   if (queue_.size() < kStreamQueueMax && queue_bytes_ < link_.context.queue_bytes_max &&
       !rejections_.Paused(link_.context.loop.now())) {
     queue_bytes_ += CostOf(envelope);

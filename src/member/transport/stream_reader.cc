@@ -38,8 +38,8 @@ struct StreamReader::Request : net::ResponseSink {
   void OnHead(int code, const net::Headers& headers) override { reader.OnHead(code, headers); }
   void OnBody(std::string_view bytes) override { reader.OnBody(*this, bytes); }
   void OnEnd(const net::Ended& ended) override { reader.OnEnd(*this, ended); }
-  // Adds one interval of silence, and returns true if that reaches the limit. The first interval is
-  // incomplete, so it never does.
+  // Adds one interval of silence, and returns true if that reaches the limit. The first interval
+  // never does, because data may have arrived just before its end.
   bool TimesOutAfter(std::chrono::nanoseconds interval) {
     silence += interval;
     return silence > interval && silence >= silence_max;
@@ -233,7 +233,9 @@ void StreamReader::OnEnd(Request& request, const net::Ended& ended) {
 
 void StreamReader::Refused(int status, const std::string& text) {
   const std::string reason = text.substr(0, text.find_last_not_of('\n') + 1);
-  // A rejection may be the only sign that this member has been removed, or that it has a rival.
+  // A rejection may be the only sign that this member has been removed, or that it has a rival. A
+  // removed member would otherwise keep campaigning, and two rivals would keep serving as two
+  // clusters.
   if (SaysRemoved(status, text)) {
     link_.context.host.OnRemoved(link_.remote);
   } else if (text.starts_with(kLineageMismatch) || text.starts_with(kClusterMismatch)) {

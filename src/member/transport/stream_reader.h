@@ -4,7 +4,8 @@
 //
 // The times come from LinkTimes (link_context.h). `heartbeat` is the interval of this member's
 // keepalive frames and silence checks, normally 1/8 of the election timeout. `silence` is 7/8 of
-// the election timeout, and `read` is --raft-read-timeout, which is 5 s by default.
+// the election timeout, and `read` is --raft-read-timeout, which is 5 s by default. An election
+// timeout below 200 ms counts as 200 ms here, or scheduling delays would look like silence.
 //
 // Threads     All methods run on the "peer" event loop.
 // Errors      A broken stream is reopened immediately, and then with delays that grow up to
@@ -32,7 +33,9 @@ class StreamReader {
   // Connects immediately, unless the stream is already up. The Link calls this when the peer's URLs
   // change.
   void Dial();
-  // Resets the backoff, and reconnects immediately unless there is a connection.
+  // Resets the backoff, and reconnects immediately unless there is a connection. The Link calls
+  // this when the peer has connected to this member, which suggests that an earlier problem is
+  // over.
   void ResetBackoff();
   // Returns true while the stream is open and has not timed out.
   bool up() const;
