@@ -1,5 +1,6 @@
 #include "member/request/alarms.h"
 
+#include "base/common/coding.h"
 #include "base/wire/parse.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 #include "store/backend/backend.h"
