@@ -138,7 +138,7 @@ void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
     small += (latency - small) / kAveragedProbes;
   }
   // Both may have been measured while the CPU was busy, for example with the start of a flood. They
-  // would then justify a long queue, so any faster probe lowers them at once.
+  // would then justify a long queue, so a much faster probe lowers them at once.
   base_latency_ = base = std::min(base, latency);
   small_latency_ = small = std::min(small, kJitterMax * latency);
   const bool has_quiet_client = now - kQuietClientMemory < last_quiet_client_;

@@ -4,8 +4,8 @@
 //
 // A fixed limit would be too small for a slow disk or a distant peer, or too large for a fast
 // cluster. So the limit adapts like a delay-based congestion window. One write at a time, the
-// "probe", is timed from its proposal until it is applied. The limit grows if that latency is below
-// a target, and shrinks otherwise.
+// "probe", is timed from its proposal until it is applied. A limit that holds writes back grows if
+// that latency is below a target. A crowded window shrinks if it is above.
 //
 // The target is twice the "base latency", which is that of a pipeline without a queue, plus 20 ms.
 // That favors throughput. A "quiet client" sends few small writes and waits for each, so it suffers

@@ -15,8 +15,9 @@
 //                else. A flush then covers it, so that the WAL before it can be deleted.
 //             I5 No client learns of a revocation, or of a change to users, alarms or members,
 //                before readers see the keys as of that entry.
-// Threads     RunOnce() and NextWake() run on the apply thread. The owner calls FailAll() after
-//             that thread has stopped. The other methods are thread-safe.
+// Threads     RunOnce(), HasMore() and NextWake() run on the apply thread. The owner calls
+//             FailAll() after that thread has stopped. The other methods are thread-safe, unless
+//             they say otherwise.
 // Errors      A malformed entry has no effect. An unknown request type or a backend failure is
 //             fatal, and no later entry is applied.
 //             While a damaged or diverged store is being replaced, the applier fails all waiting

@@ -368,8 +368,8 @@ std::optional<int64_t> OutvotedAtCompaction(const HashSummary& own,
     std::map<uint32_t, size_t> votes;
     for (const HashReport& report : others) {
       for (const mvcc::ReadView::KvHash& theirs : report.summary.compactions) {
-        // A hash covers the revisions since the previous compaction. Healthy members have different
-        // hashes unless both ends of that range are equal.
+        // A hash covers what the previous compaction kept, and the revisions since then. Healthy
+        // members have different hashes unless both ends of that range are equal.
         const bool same_revisions = theirs.hash_revision == mine.hash_revision &&
                                     theirs.compact_revision == mine.compact_revision;
         const bool votes_against = report.votes && same_revisions && theirs.hash != mine.hash;

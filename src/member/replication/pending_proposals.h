@@ -7,7 +7,7 @@
 // A proposal that a leader change has provably lost returns to `held_` (see proposal_stamps.h).
 //
 // Invariants  I1 Proposals reach the Raft core in the order in which they entered `held_`, except
-//                that lost ones go first. They can commit in another order if messages are lost.
+//                that lost writes go first. They can commit in another order if messages are lost.
 //             I2 This class replies only to requests that fail. When an entry commits, the request
 //                is passed to the applier, which replies.
 //             I3 A request is in one container at a time, so it gets exactly one reply.
@@ -17,7 +17,8 @@
 //             request will never be applied. After kTimeout, kTimeoutDueToLeaderFail or
 //             kTimeoutDueToConnectionLost, the request may still be applied.
 // Limits      The inbox takes at most kProposalsPendingMax proposals. Proposals that other members
-//             forward are buffered while there is no leader, up to 4,096 proposals or 64 MiB.
+//             forward are buffered while the Raft core refuses them, up to 4,096 proposals or
+//             Budgets::peer_queue_bytes.
 #pragma once
 
 #include <chrono>

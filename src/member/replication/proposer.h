@@ -58,7 +58,7 @@ class Proposer final : public Consensus {
  private:
   // Proposes a change of the quota table `base`, after asking the other members for their versions.
   // An edit of an outdated table would undo later changes. So this method replies with kCanceled if
-  // `base` is outdated, and with kUnhealthy if that cannot be ruled out.
+  // `base` is outdated, and with kUnhealthy if a running member does not tell its version.
   void ProposeQuotaChange(std::shared_ptr<const QuotaTable> base, Proposal proposal);
   // Encodes the Raft entry of `proposal`, and moves `proposal.responder` into the result.
   PendingProposal Encode(Proposal& proposal, MonoTime now);

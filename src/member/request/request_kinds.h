@@ -45,7 +45,7 @@ enum class RequestScope : uint8_t {
   kKeys,     // Keys and leases. An active alarm can forbid these requests.
   kAuth,     // Users, roles and tokens.
   kCluster,  // Versions, member attributes, alarms and lease checkpoints.
-  // The request only reads. etcd puts the reads of users, roles and the auth status into the Raft
+  // etcd only reads for this request. It puts the reads of users, roles and the auth status into the Raft
   // log. It accepts a Range entry too, although it proposes none. Mainstay proposes a Range only to
   // carry the prefix quotas (member/space/quota_table.h).
   kNothing,

@@ -1,6 +1,6 @@
 // Components constructs the parts of a member and connects them. A part calls the parts that were
-// constructed before it directly. It reaches later parts through a named interface, which this class
-// implements. Only member/server uses this header. Other code uses Server.
+// constructed before it directly. It reaches later parts through a named interface, which this
+// class implements. Only member/server uses this header. Other code uses Server.
 //
 // Threads     Each interface says on which threads it is called.
 #pragma once

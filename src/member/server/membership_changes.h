@@ -33,8 +33,8 @@ class MembershipChanges {
   void MoveLeader(MemberId target, Responder responder);
   Sequence HandOver(absl::AnyInvocable<void(bool handed_over)> done);
   // Reports that the other members have confirmed the removal of this member. Responds with success
-  // to the requests that asked this member for that removal. The other members stop replicating to a
-  // removed member, so this member may never see the entry commit. Thread-safe.
+  // to the requests that asked this member for that removal. The other members stop replicating to
+  // a removed member, so this member may never see the entry commit. Thread-safe.
   void OnRemovedByPeers();
 
  private:

@@ -140,7 +140,8 @@ Error CheckIsAdmin(Components& member, std::string_view token) {
   if (!member.authorizer.enabled()) {
     return Error::kOk;
   }
-  // An etcd follower forwards no token if its client has logged in with a certificate.
+  // An etcd follower forwards no token if its client has logged in with a certificate. etcd's leader
+  // refuses such a call too. Without this test, the refusal would be logged as an invalid token.
   if (token.empty()) {
     return Error::kUserEmpty;
   }

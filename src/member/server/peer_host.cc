@@ -94,8 +94,8 @@ class PeerHost : public transport::Host {
   // decides which side must stop.
   void OnRemoved(MemberId by) override {
     if (Refuses(by)) {
-      // Ignore the report, because the peer belongs to another cluster, such as the cluster before a
-      // restore.
+      // Ignore the report, because the peer belongs to another cluster, such as the cluster before
+      // a restore.
       return;
     }
     NoticeRefusal(by, Contact::kExpelled);

@@ -1,5 +1,5 @@
-// SpaceMonitor tells the operator how full the store is, through the log and metrics. It also notices
-// the members that lack the space rules.
+// SpaceMonitor tells the operator how full the store is, through the log and metrics. It also turns
+// the reserve and the prefix quotas off while a member lacks the space rules.
 //
 // Threads     Tick() runs on the timer thread, about once per second.
 // Ownership   The pool must have stopped before destruction.

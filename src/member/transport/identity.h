@@ -28,8 +28,8 @@ inline constexpr std::string_view kMinClusterVersion = "3.5.0";
 // The receiver uses the interval to detect a dead connection quickly. etcd does not send this
 // header.
 inline constexpr std::string_view kHeartbeatHeader = "x-mainstay-heartbeat-ms";
-// The header with which the reader of a Raft stream says that it understands Mainstay's extension of
-// Raft messages, which includes envelopes (envelope.h). etcd does not send this header.
+// The header with which the reader of a Raft stream says that it understands Mainstay's extension
+// of Raft messages, which includes envelopes (envelope.h). etcd does not send this header.
 inline constexpr std::string_view kExtensionHeader = "x-mainstay-extension";
 // The header that carries the sender's lineage claim. Its name is fixed by the peer protocol.
 // Members reject a peer with another lineage, so that an old member cannot undo a restore. The

@@ -26,8 +26,8 @@ constexpr size_t kFullTickBytes = 8 << 10;
 // behind another path. A stream that has merely lost a packet is silent and then catches up.
 constexpr int kBehindTicksMin = 5;
 // A round trip that exceeds the usual one by this much may come from a full queue in the network.
-// In measurements, the least recent round trip stayed near 1 ms at 10 % loss, and exceeded 40 ms on
-// a saturated link. This value lies between the two.
+// In measurements, the shortest recent round trip stayed near 1 ms at 10 % loss, and exceeded 40 ms
+// on a saturated link. This value lies between the two.
 constexpr std::chrono::milliseconds kQueueDelayMin{25};
 // A queue drops packets before all kRoundTripSamples are slow, so this many slow round trips
 // already keep a path from counting as broken. Fewer would not do, because loss makes single ones
@@ -95,6 +95,7 @@ bool PathSelector::SeesQueue() const {
   // Heavy loss causes a backlog too: B repeats an append, which then arrives over several ticks. If
   // that counted as congestion, it would hold back the detour that hides the loss. After loss, the
   // stream has been silent while some round trips are still quick. A full queue delays all of them.
+  // A distant link has no quick round trips, so its backlog always counts, and its detour comes later.
   if (Troubled() && !round_trips_.empty() && std::ranges::min(round_trips_) < kQueueDelayMin) {
     return false;
   }
@@ -176,8 +177,8 @@ void PathSelector::CountDelays() {
 }
 
 // Loss delays some pings, but a full queue delays all of them. So does a longer route. This sign
-// therefore holds back only detours. It is not part of PathStatus::congested, because a leader that
-// has become distant must still hand over.
+// therefore only makes this link more patient, with fewer pings and later detours. It is not part of
+// PathStatus::congested, because a leader that has become distant must still hand over.
 void PathSelector::CompareRoundTrips() {
   // The least of only a few samples may be slow by chance.
   if (round_trips_.size() < kRoundTripSamples) {

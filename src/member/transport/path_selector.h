@@ -104,8 +104,8 @@ class PathSelector {
 
   // ---- Pings to send
 
-  // Returns true if nothing has been wrong with this link for three election timeouts. A member
-  // rests only if that holds for all its links.
+  // Returns true if nothing has been wrong with this link for three election timeouts. An idle
+  // member rests if that holds for all its links. PlanPing() also rests on a link that is Slowed().
   bool Calm() const;
   // Returns true if this tick has a ping. `resting` says that the member is idle. Must be called
   // once after each Tick().
