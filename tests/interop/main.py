@@ -34,7 +34,12 @@ TARGETS = [
 PARALLEL_STEPS = 4  # The steps spend most of their time waiting for timeouts and leases.
 # With these seeds, the search at the socket has killed members.
 ANNOUNCED_HELLO_SEED = 257
-FATAL_SEEDS = {'abandoned_checks': 61, 'busy_connections': 117, 'unread_watches': 250}
+FATAL_SEEDS = {
+    'abandoned_checks': 61,
+    'busy_connections': 117,
+    'unread_watches': 250,
+    'freed_pages': 1556,
+}
 
 GO_COMMANDS = {
     'h2spec': 'github.com/summerwind/h2spec/cmd/h2spec',

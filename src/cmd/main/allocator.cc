@@ -5,12 +5,69 @@
 
 #include <cerrno>
 #include <cstddef>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "fmt/format.h"
+
+#include "base/common/mutex.h"
+#include "base/common/resources.h"
 
 // This is null in builds without jemalloc.
 // NOLINTNEXTLINE(readability-identifier-naming)
 extern "C" __attribute__((weak)) int mallctl(const char*, void*, size_t*, void*, size_t);
 
 namespace mainstay::cmd::main {
+namespace {
+
+// Switches the time for which jemalloc keeps freed pages between its usual value and zero.
+class PageRetention {
+ public:
+  void Suspend() {
+    MutexLock lock(mu_);
+    unsigned arenas = 0;
+    size_t size = sizeof arenas;
+    if (!usual_.empty() || mallctl("arenas.narenas", &arenas, &size, nullptr, 0) != 0) {
+      return;
+    }
+    for (unsigned arena = 0; arena < arenas; ++arena) {
+      std::string name = fmt::format("arena.{}.dirty_decay_ms", arena);
+      ssize_t usual_ms = 0, zero = 0;
+      size = sizeof usual_ms;
+      // This fails for an arena that no thread has used yet, which holds no pages.
+      if (mallctl(name.c_str(), &usual_ms, &size, &zero, sizeof zero) == 0) {
+        usual_.emplace_back(std::move(name), usual_ms);
+      }
+    }
+  }
+  void Resume() {
+    MutexLock lock(mu_);
+    for (auto& [name, usual_ms] : std::exchange(usual_, {})) {
+      mallctl(name.c_str(), nullptr, nullptr, &usual_ms, sizeof usual_ms);  // It worked before.
+    }
+  }
+
+ private:
+  Mutex mu_;
+  // The settings that Suspend() has replaced, by their names in jemalloc.
+  std::vector<std::pair<std::string, ssize_t>> usual_ ABSL_GUARDED_BY(mu_);
+};
+
+}  // namespace
+
+bool IsMemoryExhausted(size_t limit_bytes) {
+  static PageRetention& retention = *new PageRetention;
+  if (AnonymousMemoryBytes() <= limit_bytes) {
+    retention.Resume();
+    return false;
+  }
+  if (mallctl != nullptr) {
+    retention.Suspend();
+  }
+  // The pages that were just returned may have been enough.
+  return AnonymousMemoryBytes() > limit_bytes;
+}
 
 Status RetainLittleMemory() {
   // Set the default for new arenas, and the arena of the main thread.

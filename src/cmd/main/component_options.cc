@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "base/common/url.h"
+#include "cmd/main/allocator.h"
 
 namespace mainstay::cmd::main {
 
@@ -72,7 +73,7 @@ net::Shedding SheddingOf(const Budgets& budgets) {
     return {};
   }
   return {.memory_is_exhausted =
-              [limit = budgets.exhaustion_bytes] { return AnonymousMemoryBytes() > limit; },
+              [limit = budgets.exhaustion_bytes] { return IsMemoryExhausted(limit); },
           .spared = budgets.connections / 8};
 }
 

@@ -43,11 +43,15 @@ class ConnectionShedder {
   // Closes connections if the memory is exhausted. Call it after work that may have taken memory.
   void Check(MonoTime now) {
     const size_t room = (spared_ + 3) / 4;
-    if (open_.size() <= spared_ + room || !memory_is_exhausted_ || now < next_check_) {
+    const bool has_too_many = open_.size() > spared_ + room;
+    // Keep asking after the memory was exhausted, because the callback also ends the emergency.
+    const bool asks = memory_is_exhausted_ && (has_too_many || was_exhausted_);
+    if (!asks || now < next_check_) {
       return;
     }
     next_check_ = now + kCheckPeriod;
-    if (!memory_is_exhausted_()) {
+    was_exhausted_ = memory_is_exhausted_();
+    if (!was_exhausted_ || !has_too_many) {
       return;
     }
     MS_LOG(kWarn, "closing the newest connections, because the memory is nearly exhausted")
@@ -69,6 +73,7 @@ class ConnectionShedder {
   const std::string port_;
   std::map<uint64_t, OverheadBudget::Holder*> open_;
   MonoTime next_check_{};
+  bool was_exhausted_ = false;  // The result of the last check.
 };
 
 }  // namespace mainstay::net
