@@ -203,8 +203,11 @@ TEST(RecoveryTest, TheOldHostDoesNotServeAfterAMoveThatItsPeersApplyLate) {
   for (const auto& node : rig.cluster.nodes) {
     joined.members.push_back({node->id(), {Network::PeerUrlOf(node->number())}});
   }
-  for (const auto& [from, to] : {std::pair(b, leader), {c, leader}, {b, c}, {c, b}}) {
-    rig.cluster.network.Cut(from, to);
+  for (const int follower : {b, c}) {
+    rig.cluster.network.Cut(follower, leader);
+    rig.node(static_cast<uint64_t>(follower))
+        .process()
+        .Stall("apply", rig.cluster.world.now() + seconds(5));
   }
   rig.cluster.client_network.ChangeMembers(
       leader, {member::MemberChange::Kind::kUpdate, old_host.id(), {"http://moved:2380"}},
@@ -217,10 +220,8 @@ TEST(RecoveryTest, TheOldHostDoesNotServeAfterAMoveThatItsPeersApplyLate) {
   Status exit;
   old_host.on_exit = [&exit](const Status& why) { exit = why; };
   ASSERT_EQ(old_host.Start(), Status());
-  rig.Run(seconds(5));
+  rig.Run(seconds(4));
   ASSERT_EQ(exit, Status());
-  rig.cluster.network.Heal(b, c);
-  rig.cluster.network.Heal(c, b);
   for (int i = 0; i < 3000 && exit.ok(); ++i) {
     rig.Run(milliseconds(10));
     ASSERT_FALSE(old_host.ready());
@@ -264,7 +265,8 @@ TEST(RecoveryTest, ASecondVoterJoinsAfterAFailedFirstAttempt) {
       rig.Run(std::chrono::microseconds(100));
     }
     rig.Kill(1);
-    rig.Run(seconds(rig.random().Below(4)));
+    // The joiner's last messages arrive, and the first voter may or may not step down.
+    rig.Run(milliseconds(100 + rig.random().Below(3000)));
     if (!has_served() && seed % 4 != 0) {
       wiped_after_response += has_responded() ? 1 : 0;
       second.Replace(joined);
