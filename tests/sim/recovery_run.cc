@@ -319,17 +319,28 @@ class RecoveryRun {
     }
     member::Options& flags = survivor.node->options();
     flags.force_new_cluster = flags.force_always = true;
-    Await(survivor, "serve after the recovery of its quorum", [&] { return Serves(survivor); });
+    const auto lists = [&survivor](const Host& host) {
+      return MemberAt(*survivor.node->server().Members(), *host.node) != nullptr;
+    };
+    const auto change_members = [&](member::MemberChange change) {
+      cluster_.client_network.ChangeMembers(survivor.node->number(), std::move(change), seconds(1),
+                                            [](const Response&) {});
+    };
+    Await(survivor, "serve after the recovery of its quorum", [&] {
+      // The recovery commits a move that was pending in the log. The operator takes that back.
+      if (Serves(survivor) && !lists(survivor)) {
+        change_members({Change::kUpdate, survivor.node->id(), FlagOf(survivor).peer_urls});
+      }
+      return Serves(survivor) && lists(survivor);
+    });
     flags.force_new_cluster = flags.force_always = false;
 
     SetState(lost, kEmptied);
     lost.node->EraseDataDir();
     lost.joins = true;
     Await(lost, "join the recovered cluster", [&] {
-      if (survivor.node->ready() && !MemberAt(*survivor.node->server().Members(), *lost.node)) {
-        cluster_.client_network.ChangeMembers(
-            survivor.node->number(), {.kind = Change::kAdd, .peer_urls = FlagOf(lost).peer_urls},
-            seconds(1), [](const Response&) {});
+      if (survivor.node->ready() && !lists(lost)) {
+        change_members({.kind = Change::kAdd, .peer_urls = FlagOf(lost).peer_urls});
       }
       return Serves(lost) && Serves(survivor);
     });
