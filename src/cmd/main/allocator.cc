@@ -56,17 +56,17 @@ class PageRetention {
 
 }  // namespace
 
-bool IsMemoryExhausted(size_t limit_bytes) {
+bool IsMemoryExhausted(const Budgets& budgets) {
   static PageRetention& retention = *new PageRetention;
-  if (AnonymousMemoryBytes() <= limit_bytes) {
+  if (AnonymousMemoryBytes() <= budgets.shortage_bytes) {
     retention.Resume();
     return false;
   }
   if (mallctl != nullptr) {
     retention.Suspend();
   }
-  // The pages that were just returned may have been enough.
-  return AnonymousMemoryBytes() > limit_bytes;
+  // Measure again, because pages may just have been returned.
+  return AnonymousMemoryBytes() > budgets.exhaustion_bytes;
 }
 
 Status RetainLittleMemory() {

@@ -72,8 +72,7 @@ net::Shedding SheddingOf(const Budgets& budgets) {
   if (budgets.exhaustion_bytes == 0) {
     return {};
   }
-  return {.memory_is_exhausted =
-              [limit = budgets.exhaustion_bytes] { return IsMemoryExhausted(limit); },
+  return {.memory_is_exhausted = [budgets] { return IsMemoryExhausted(budgets); },
           .spared = budgets.connections / 8};
 }
 

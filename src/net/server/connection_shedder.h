@@ -42,16 +42,13 @@ class ConnectionShedder {
 
   // Closes connections if the memory is exhausted. Call it after work that may have taken memory.
   void Check(MonoTime now) {
-    const size_t room = (spared_ + 3) / 4;
-    const bool has_too_many = open_.size() > spared_ + room;
-    // Keep asking after the memory was exhausted, because the callback also ends the emergency.
-    const bool asks = memory_is_exhausted_ && (has_too_many || was_exhausted_);
-    if (!asks || now < next_check_) {
+    if (!memory_is_exhausted_ || now < next_check_) {
       return;
     }
     next_check_ = now + kCheckPeriod;
-    was_exhausted_ = memory_is_exhausted_();
-    if (!was_exhausted_ || !has_too_many) {
+    // Ask even with few connections, because the callback also makes the allocator return memory.
+    const size_t room = (spared_ + 3) / 4;
+    if (!memory_is_exhausted_() || open_.size() <= spared_ + room) {
       return;
     }
     MS_LOG(kWarn, "closing the newest connections, because the memory is nearly exhausted")
@@ -73,7 +70,6 @@ class ConnectionShedder {
   const std::string port_;
   std::map<uint64_t, OverheadBudget::Holder*> open_;
   MonoTime next_check_{};
-  bool was_exhausted_ = false;  // The result of the last check.
 };
 
 }  // namespace mainstay::net
