@@ -41,17 +41,17 @@ bool OnProbation(HealthHistory& history, const Readings& r, bool lasting, bool i
   if (history.lasting_stall_at < r.time - kStallMemory * r.election_timeout) {
     history.local_stalls = history.replication_stalls = 0;
   }
-  if (lasting) {
-    // One stall lasts for many ticks. Counting each of them would make it its own recurrence.
-    const bool continues = history.lasting_stall_at == r.time - r.heartbeat;
-    (is_local ? history.local_stalls : history.replication_stalls) += continues ? 0 : 1;
-    history.lasting_stall_at = r.time;
-  }
   // I4: Suppose that A, B and C lose their quorum twice. If that counted, all three would go on
   // refusing clients after they have recovered. An outage of the cluster ends with an election,
   // whereas the leader stays in its term while only this member's links fail.
   if (std::exchange(history.term, r.term) != r.term) {
     history.replication_stalls = 0;
+  }
+  if (lasting) {
+    // One stall lasts for many ticks. Counting each of them would make it its own recurrence.
+    const bool continues = history.lasting_stall_at == r.time - r.heartbeat;
+    (is_local ? history.local_stalls : history.replication_stalls) += continues ? 0 : 1;
+    history.lasting_stall_at = r.time;
   }
   const int recurrences = history.local_stalls + history.replication_stalls - 1;
   const int probation = std::min(recurrences * kProbationStep, kProbationMax);
