@@ -170,11 +170,12 @@ TEST_P(ImmutableTargetTest, TheLeaseSurvivesTheEndOfTheLockPeriodAndALifecycleRu
   Renew(150);
 }
 
-TEST_P(ImmutableTargetTest, AnOlderVersionThatWritesDutyJsonIsNotIgnored) {
+TEST_P(ImmutableTargetTest, AMemberThatRewritesDutyJsonIsNotIgnored) {
   Renew(5);
   lock_period_ = 0s;
   for (int i = 0; i < 10; ++i) {
-    const std::string json = R"({"member":"7","index":)" + std::to_string(i) + "}";
+    const std::string json =
+        R"({"member":"7","log_every_ms":5000,"index":)" + std::to_string(i) + "}";
     ASSERT_EQ(target_->Put(plain_, codec_.Sign(plain_, json)), Status());
     EXPECT_FALSE(Round(a_, 1));
     EXPECT_FALSE(Round(a_, 1));

@@ -140,7 +140,7 @@ TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
   constexpr uint64_t kMoreThanAnyDisk = uint64_t{1} << 60;
   const std::string member = options_.data_dir + "/member";
   const std::string store = member + "/store";
-  const std::string records = store + "/0000000000000000.rec";
+  const std::string records = store + "/0000000000000000.z.rec";
   Touch(records);
   Touch(store + "/000007.sst");
   const auto left = [&](const std::string& spared, uint64_t bytes) {
@@ -151,7 +151,7 @@ TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
   ASSERT_TRUE(MarkStoreFaulty(files_, member, store, {.detail = "rotten"}).ok());
   EXPECT_EQ(left("", 0), "x") << "there is enough free space";
   EXPECT_EQ(left(store, kMoreThanAnyDisk), "x") << "entries are still applied to it";
-  const std::string newer = store + "/0000000000000001.rec";
+  const std::string newer = store + "/0000000000000001.z.rec";
   Touch(newer);
   EXPECT_EQ(ShrinkFaultyStore(files_, member, "", {.kept_bytes_max = 1}).value(), 1u);
   EXPECT_EQ(left("", 0), "") << "the oldest segment is truncated first";
