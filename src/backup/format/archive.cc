@@ -430,6 +430,7 @@ Status Archive::WriteSegment(const ArchivedSegment& segment) {
                           .Add("as_of", segment.as_of.count())
                           .Add("keys", segment.keys)
                           .Add("auth_enabled", segment.auth_enabled)
+                          .Add("keeps_alarms", segment.keeps_alarms)
                           .Finish();
   plain += '\n';
   uint64_t index = segment.before.index;
@@ -456,7 +457,8 @@ StatusOr<ArchivedSegment> Archive::ReadSegment(const Label& label, size_t bytes_
                       .not_before = WallTime(json["not_before"].Signed()),
                       .as_of = WallTime(json["as_of"].Signed()),
                       .keys = json["keys"].Signed(),
-                      .auth_enabled = json["auth_enabled"].Bool()};
+                      .auth_enabled = json["auth_enabled"].Bool(),
+                      .keeps_alarms = json["keeps_alarms"].Bool()};
   if (json["name"].String() != name || !json.ok() || head.size() == text.size() ||
       !DecodeEntries(Buffer::Copy(text.substr(head.size() + 1)), &out)) {
     return DataLoss(name + " is damaged: its entries do not match its name");

@@ -160,6 +160,9 @@ struct ArchivedSegment {
   WallTime as_of{0};
   int64_t keys = 0;           // Number of keys at label.revision.
   bool auth_enabled = false;  // True if authentication is known to be enabled after the last entry.
+  // False in a segment of Mainstay 0.4.0, in which the removal of a member ends its alarms. A replay
+  // that kept them would refuse the writes that the cluster has accepted since.
+  bool keeps_alarms = true;
   std::vector<raft::Entry> entries{};
 };
 

@@ -397,6 +397,9 @@ class Rebuilder {
       }
       MS_RETURN_IF_ERROR(replay_ == nullptr ? OpenReplay() : absl::OkStatus());
       MS_RETURN_IF_ERROR(replay_->Apply(entry));
+      if (entry.is_conf_change() && !segment.keeps_alarms) {
+        replay_->DisarmRemovedMembers();
+      }
       out_.index = entry.index.value();
       out_.time = std::max(out_.time, time);
       if (std::exchange(out_.revision, replay_->revision()) != replay_->revision()) {

@@ -102,18 +102,18 @@ class StoreReplay : public Replay {
       // `effects` must go out of scope before Commit(), because it may hold a read view that would
       // delay a compaction.
       member::ApplyEffects effects;
-      const auto apply = [&] {
-        return state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects).error;
-      };
-      // In Mainstay 0.4.0, the removal of a member ended its alarms. A Mainstay member proposes no
-      // write that an alarm forbids, so such a write shows that 0.4.0 has archived this log.
-      const Error error = apply();
-      const bool is_forbidden = error == Error::kNoSpace || error == Error::kCorrupt;
-      if (is_forbidden && decoded.header.proposer != 0 && DisarmRemovedMembers()) {
-        apply();
-      }
+      state.Apply(decoded, entry.index, MonoTime(0), batch_, &effects);
     }
     return batch_.bytes() < kReplayBatchBytes ? absl::OkStatus() : Commit();
+  }
+
+  void DisarmRemovedMembers() override {
+    const std::shared_ptr<const membership::View> view = cluster_->view();
+    for (const member::AlarmMember& alarm : alarms_.Get(member::AlarmType::kNone)) {
+      if (view->removed.contains(alarm.member)) {
+        alarms_.Deactivate(alarm, batch_);
+      }
+    }
   }
 
   StatusOr<mvcc::ReadView> View() override {
@@ -127,16 +127,6 @@ class StoreReplay : public Replay {
   }
 
  private:
-  // Disarms the alarms of all removed members. Returns false if there are none.
-  bool DisarmRemovedMembers() {
-    const std::shared_ptr<const membership::View> view = cluster_->view();
-    bool any = false;
-    for (const member::AlarmMember& alarm : alarms_.Get(member::AlarmType::kNone)) {
-      any |= view->removed.contains(alarm.member) && alarms_.Deactivate(alarm, batch_);
-    }
-    return any;
-  }
-
   // Applies a membership change. A restore discards the member list, but DisarmRemovedMembers() and
   // the callers of members() need it.
   Status ChangeMembers(const raft::Entry& entry) {

@@ -41,6 +41,8 @@ class Replay {
   // Applies one entry.
   // REQUIRES: The entry's index directly follows applied().
   virtual Status Apply(const raft::Entry& entry) = 0;
+  // Ends the alarms of all members that have been removed so far.
+  virtual void DisarmRemovedMembers() = 0;
   // Returns a view of the state after all entries applied so far.
   virtual StatusOr<mvcc::ReadView> View() = 0;
   // Writes the current state to the new snapshot file `path`.
