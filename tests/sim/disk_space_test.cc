@@ -161,8 +161,8 @@ TEST_F(DiskSpaceTest, AReplacedStoreIsKeptOnlyUntilItsSpaceIsNeeded) {
   Start({2 * kSmall});
   Disk& disk = At(0).disk();
   const std::string store = "/m0/member/store-0000000000000001-1";
-  const std::string unreadable = store + "/0000000000000000.rec";
-  const std::string intact = store + "/0000000000100000.rec";
+  const std::string unreadable = store + "/0000000000000000.z.rec";
+  const std::string intact = store + "/0000000000100000.z.rec";
   ASSERT_TRUE(disk.MakeDirs(store).ok());
   disk.SetContent(unreadable, std::string(kSmall / 2, 'x'));
   disk.SetContent(intact, std::string(kSmall / 2, 'x'));

@@ -166,13 +166,13 @@ TEST_F(DataDirTest, OnlyAFaultyStoreIsShrunkAndOnlyAsFarAsRequested) {
 TEST_F(DataDirTest, OnlyAStoreThatIsNotCurrentIsRemoved) {
   const std::string member = options_.data_dir + "/member";
   const std::string first = member + "/store", second = member + "/store-0000000000000050-1";
-  Touch(first + "/0000000000000000.rec");
-  Touch(second + "/0000000000000000.rec");
+  Touch(first + "/0000000000000000.z.rec");
+  Touch(second + "/0000000000000000.z.rec");
   EXPECT_TRUE(absl::IsFailedPrecondition(RemoveStore(files_, first)));
-  EXPECT_TRUE(files_.Exists(first + "/0000000000000000.rec"));
+  EXPECT_TRUE(files_.Exists(first + "/0000000000000000.z.rec"));
   ASSERT_EQ(SetCurrentStore(files_, member, second, {Term(3), Index(0x50)}), Status());
   EXPECT_TRUE(absl::IsFailedPrecondition(RemoveStore(files_, second)));
-  EXPECT_TRUE(files_.Exists(second + "/0000000000000000.rec"));
+  EXPECT_TRUE(files_.Exists(second + "/0000000000000000.z.rec"));
   EXPECT_EQ(RemoveStore(files_, first), Status());
   EXPECT_FALSE(files_.Exists(first));
   EXPECT_DEATH(RemoveStore(files_, member + "/wal").IgnoreError(), "is not a store");
