@@ -143,16 +143,16 @@ TEST_F(GoldenDocumentsTest, Manifest) {
 
 TEST_F(GoldenDocumentsTest, SegmentHeader) {
   const Label label{1, 2, time_, 3, 2};
-  ASSERT_EQ(
-      archive_.WriteSegment({label, {1, "f1"}, time_, time_ * 2, 4, true, {{Term(1), Index(2)}}}),
-      Status());
+  ASSERT_EQ(archive_.WriteSegment(
+                {label, {1, "f1"}, time_, time_ * 2, 4, true, true, {{Term(1), Index(2)}}}),
+            Status());
   const std::string name = "log/" + label.Text() + ".log";
   const std::string plain =
       codec_.Decode(archive_.directory() + name, 0, Stored(name), kDocumentBytesMax).value();
   EXPECT_EQ(plain.substr(0, plain.find('\n')),
             R"({"format":1,"name":"00000000000000c1/log/00000001-0000000000000002-20231114T2213)"
             R"(20.123Z-3-2.log","follows":"f1","not_before":1700000000123456789,)"
-            R"("as_of":3400000000246913578,"keys":4,"auth_enabled":true})");
+            R"("as_of":3400000000246913578,"keys":4,"auth_enabled":true,"keeps_alarms":true})");
 }
 
 TEST_F(GoldenDocumentsTest, BackupLeaseAndItsRecord) {
