@@ -35,6 +35,7 @@ namespace {
 
 constexpr char kNoteName[] = "mainstay-backup-settings";
 constexpr size_t kProcFileBytesMax = 2 << 20;
+constexpr int kOpenAttemptsMax = 1000;
 constexpr int kNoteSeals = F_SEAL_WRITE | F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL;
 // The fields of a note, which null bytes separate.
 enum NoteField : uint8_t { kNonce, kUrl, kKeyFile, kCredentialsFile, kWorkingDir, kNoteFields };
@@ -178,7 +179,11 @@ class FilesOfProcess final : public FileSystem {
     std::thread([&] {
       if (AdoptUser() && DropCapabilities()) {
         const open_how how{kFlags, 0, RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS};
-        fd = static_cast<int>(::syscall(SYS_openat2, root, absolute.c_str(), &how, sizeof(how)));
+        // With ".." in the path, any rename or mount on the host makes the call fail with EAGAIN.
+        int attempts = 0;
+        do {
+          fd = static_cast<int>(::syscall(SYS_openat2, root, absolute.c_str(), &how, sizeof(how)));
+        } while (fd < 0 && errno == EAGAIN && ++attempts < kOpenAttemptsMax);
         // Kernels before 5.6 and old seccomp profiles lack openat2().
         if (fd < 0 && (errno == ENOSYS || errno == EPERM) && same_root) {
           fd = ::openat(root, ("." + absolute).c_str(), kFlags);
