@@ -39,6 +39,7 @@ FATAL_SEEDS = {
     'busy_connections': 117,
     'unread_watches': 250,
     'freed_pages': 1556,
+    'pinned_responses': 2662,
 }
 
 GO_COMMANDS = {

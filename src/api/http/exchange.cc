@@ -4,6 +4,15 @@
 
 namespace mainstay::http {
 
+BufferChain CopyInPieces(std::string_view text) {
+  constexpr size_t kPieceBytes = 60 << 10;  // With its header, a piece fits into 64 KiB.
+  BufferChain pieces;
+  for (size_t at = 0; at < text.size(); at += kPieceBytes) {
+    pieces.Append(Buffer::Copy(text.substr(at, kPieceBytes)));
+  }
+  return pieces;
+}
+
 net::FieldList Exchange::AllFields(const net::FieldList& own) const {
   net::FieldList all;
   for (const auto& [name, value] : fields_) {
@@ -15,7 +24,14 @@ net::FieldList Exchange::AllFields(const net::FieldList& own) const {
 
 void Exchange::Respond(int status, const net::FieldList& fields, std::string_view body) {
   if (net::Stream* const stream = std::exchange(stream_, nullptr)) {
-    stream->Respond(status, AllFields(fields), Buffer::Copy(body));
+    net::FieldList all = AllFields(fields);
+    const std::string length = std::to_string(body.size());
+    all.emplace_back("content-length", length);
+    stream->SendHead(status, all);
+    if (!body.empty()) {
+      stream->SendBody(CopyInPieces(body));
+    }
+    stream->End();
   }
 }
 

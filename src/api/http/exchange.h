@@ -63,4 +63,10 @@ class Exchange {
 };
 using ExchangePtr = std::shared_ptr<Exchange>;
 
+// Returns a copy of `text` that consists of small buffers. Use it for a response of any size.
+// The memory budget counts only unsent bytes, but a single byte keeps its whole buffer alive. A
+// client that stops reading could otherwise hold megabytes with each response that is almost sent,
+// or that was canceled after its first frame.
+BufferChain CopyInPieces(std::string_view text);
+
 }  // namespace mainstay::http

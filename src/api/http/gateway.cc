@@ -172,7 +172,7 @@ class GatewayCall : public api::Call {
     } else {
       text.resize(text.rfind(']'));
     }
-    exchange_->Write(BufferChain(Buffer::Copy(text)));
+    exchange_->Write(CopyInPieces(text));
     if (exchange_->alive() && exchange_->stream().unsent_bytes() > net::kUnsentPauseBytes) {
       output_full_ = true;
       Throttle();

@@ -158,7 +158,7 @@ class GatewaySocket : public net::StreamSink, public net::Stream {
     }
     BufferChain frame(Buffer::Copy(FrameHead(opcode, payload.size(), final)));
     if (!payload.empty()) {
-      frame.Append(Buffer::Copy(payload));
+      frame.Append(CopyInPieces(payload));
     }
     outer_->SendBody(std::move(frame));
     if (!output_full_ && outer_->unsent_bytes() > net::kUnsentPauseBytes) {
