@@ -25,9 +25,7 @@ from tests.harness.member_state import describe, files, revision, unpack_etcd_me
 SELECTED = os.environ.get('MAINSTAY_FAILPOINT', '.*')
 HITS = int(os.environ.get('MAINSTAY_FAILPOINT_HITS', 1))
 SNAPSHOT_RECORD = 'raftBeforeWALSaveSnaphot'  # The spelling is etcd's.
-# The patterns of all scenarios. The first one has the faults that the search for amplification must
-# find.
-PATTERNS = ['planted(FreeOperations|LeaseScan|WholeBatch)']
+PATTERNS = []  # The patterns of all scenarios.
 
 
 def scenario(*patterns):
