@@ -137,14 +137,14 @@ void Applier::AdoptState(PreparedStore& prepared) {
   conf_history_ = {{meta.index.value(), pinned_conf_}};
 }
 
+// The installation may wait long for other threads, so the health check allows it more time. It
+// first writes the current batch to the old store and sends its replies. A parked applier skips
+// that step, because it has no batch and must not answer reads from its faulty store.
 void Applier::Install(PreparedStore& prepared) {
-  // The installation may wait long for other threads, so the health check allows it more time.
   c_.shared.health.installing = true;
   const absl::Cleanup installed = [this] { c_.shared.health.installing = false; };
   const bool was_parked = c_.shared.repair.apply_stopped();
   if (!was_parked) {
-    // Write the current batch to the old store and send its replies, before that store is replaced.
-    // A parked applier has no batch, and must not answer reads from its faulty store.
     Commit();
   }
   // After a fatal error, such as a failed write in Commit(), the member is stopping.

@@ -135,6 +135,13 @@ bool RaftDriver::MayRunInline() const {
 // The order of the phases is fixed. Within a phase, a comment names each order that matters. The
 // other calls could go anywhere in their phase. They take their work from independent queues, so
 // their order is as arbitrary as the order in which that work arrives.
+//
+// The read pacer lets a ReadIndex round overlap a slow one, or a read would wait for two round
+// trips. During congestion, more rounds would only take bandwidth from the entries. BeginRound()
+// only has to precede the output, in which the core starts ReadIndex rounds.
+//
+// After a handover, OnHandedOver() sends the lease deadlines to the successor, which would otherwise
+// restart every TTL. It follows the output, which publishes the new leader in `c_.shared`.
 bool RaftDriver::RunOnce() {
   if (c_.shared.fatal.raised()) {
     return false;
@@ -144,9 +151,6 @@ bool RaftDriver::RunOnce() {
   c_.core.SetMayLead(c_.shared.repair.may_lead_and_apply());
   PollLostLog();
   const MonoTime now = c_.clock.Now();
-  // If a ReadIndex round is slow, let the next one overlap it, or a read would wait for two round
-  // trips. During congestion, more rounds would only take bandwidth from the entries. This call
-  // only has to precede the output, in which the core starts ReadIndex rounds.
   read_pacer_.BeginRound(now, controller_.sampler().latest().congested());
 
   // Phase 2: Pass on what has happened.
@@ -197,9 +201,6 @@ bool RaftDriver::RunOnce() {
   disk_guard_.EndRound();
   // The core starts a ReadIndex round only when its output is taken.
   read_pacer_.EndRound(now);
-  // After a handover, the host sends the lease deadlines to the successor, which would otherwise
-  // restart every TTL. It must find the new leader in `c_.shared`, where the output has just
-  // published it.
   if (const auto succession = transfers_.PollHandedOver()) {
     host_.OnHandedOver(succession->term, succession->fault_began);
     any = true;

@@ -101,14 +101,29 @@ bool LeaseRouter::MayBeRevoked(LeaseId id) const {
 
 // Renews the lease locally on the leader, or forwards the request to the leader. Each iteration of
 // the loop either responds, or waits for one asynchronous operation and tries again.
+//
+// The revision for the response header is read before the renewal. A revision that is read afterward
+// could already include the lease's revocation. The response would then report a live lease at a
+// revision where its keys are deleted.
+//
+// The leader waits for one of three things:
+// - An expired lease is about to be revoked. The request waits until the revocation is applied or
+//   this member loses leadership, so that the client learns of the expiry only after the lease's
+//   keys are deleted. The lessor limits the number of such waiters, which bounds their memory.
+// - A renewal must clear the lease's checkpoint, or a new leader would expire the lease too early.
+//   Lessor::Renew() asks for that step with a number. Passing it back as `cleared_round` tells the
+//   lessor that the checkpoint is cleared.
+// - Otherwise there is no reliable result yet. This member may no longer lead, or may have unapplied
+//   entries, such as the one that grants this lease. A read barrier settles both.
+//
+// If a wait fails because this member is stopping, faulty or overloaded, the client gets that error.
+// After any other failure, this leader has probably lost its quorum, and the request fails too. The
+// exception is a client's request on a member that is now a follower, which forwards it.
 Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
   using enum lease::RenewResult::Outcome;
   const Leadership& leadership = c_.shared.leadership;
   Step step;
   bool waited = false;  // True after a successful wait, such as a read barrier.
-  // A renewal must clear the lease's checkpoint, or a new leader would expire the lease too early.
-  // Lessor::Renew() returns this number when it asks for that step. Passing the number back tells
-  // the lessor that the checkpoint is cleared.
   uint64_t cleared_round = 0;
   while (true) {
     const bool leads = leadership.leads();
@@ -126,9 +141,6 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       cleared_round = 0;
       continue;
     }
-    // Read the store's revision for the response header before renewing the lease. A revision that
-    // is read afterward could already include the lease's revocation. The response would then
-    // report a live lease at a revision where its keys are deleted.
     Reply reply = CurrentReply(c_.shared);
     // The result can be trusted if this member still leads (I1), and no revocation is on its way
     // (I3). A successful wait settles both, so that the request does not wait again and again.
@@ -152,10 +164,6 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }
     if (result.outcome == kExpiredWaiting) {
-      // The lease has expired and is about to be revoked. Wait until the revocation is applied or
-      // this member loses leadership, and then try again. The client thus learns of the expiry only
-      // after the lease's keys are deleted. The lessor limits the number of such waiters, which
-      // bounds their memory.
       if (!lessor_.WaitSettled(id, [&step] { step.Complete({}); })) {
         co_return responder.Send(Error::kTooManyRequests);
       }
@@ -165,22 +173,13 @@ Sequence LeaseRouter::Renew(LeaseId id, From from, Responder responder) {
       consensus_.ProposeOwn(RequestKind::kLeaseCheckpoint, ClearCheckpointRequest(id),
                             leadership.term(), step.responder());
     } else {
-      // The renewal has no reliable result yet. This member may no longer be the leader, or may
-      // have unapplied entries, such as the one that grants this lease. Run a read barrier and try
-      // again. The barrier confirms the leadership and waits until all committed entries are
-      // applied.
       consensus_.ReadBarrier(step.responder());
     }
     const Error error = (co_await step).error;
-    // These errors are about this member and not about its leadership, so the client gets them as
-    // is.
     if (error == Error::kStopped || error == Error::kStoreFault ||
         error == Error::kTooManyRequests) {
       co_return responder.Send(error);
     }
-    // If the read barrier or the checkpoint proposal failed, this leader has probably lost its
-    // quorum, so fail the request. The exception is a client's request on a member that is now a
-    // follower. The next iteration forwards that request to the new leader.
     if (error != Error::kOk && (leadership.leads() || from == From::kMember)) {
       co_return responder.Send(Error::kNotPrimaryLessor);
     }

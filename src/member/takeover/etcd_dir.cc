@@ -298,6 +298,25 @@ Status CheckCanServe(const membership::View& cluster, const EtcdLog& log, const 
   return absl::OkStatus();
 }
 
+// etcd writes entries before the hard state, so after a crash the last entry can have a newer
+// term than the hard state. Raft requires that a member's term is at least that of its log, so
+// make the two consistent again. The repair is safe, since etcd had not acknowledged those
+// entries yet.
+void RepairTerm(const std::vector<raft::Entry>& entries, EtcdMember& out) {
+  if (!entries.empty() && entries.back().term > out.log.hard_state.term) {
+    if (out.log.hard_state.commit == Index(0)) {
+      // Nothing is committed, so these entries are from an interrupted bootstrap. Startup will
+      // write them again.
+      out.log.entries.clear();
+    } else {
+      // The recorded vote belongs to the older term. etcd has sent no vote in the newer term,
+      // because it would have synced the hard state first.
+      out.log.hard_state.term = entries.back().term;
+      out.log.hard_state.vote = raft::kNoMember;
+    }
+  }
+}
+
 }  // namespace
 
 StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
@@ -361,22 +380,7 @@ StatusOr<EtcdMember> ReadEtcdDir(FileSystem& files,
   // because etcd does not sync the WAL when only the commit index changes. Raft cannot start with
   // an applied index above its commit index.
   out.log.hard_state.commit = std::max(log.hard_state.commit, applied.index);
-  // etcd writes entries before the hard state, so after a crash the last entry can have a newer
-  // term than the hard state. Raft requires that a member's term is at least that of its log, so
-  // make the two consistent again. The repair is safe, since etcd had not acknowledged those
-  // entries yet.
-  if (!entries.empty() && entries.back().term > log.hard_state.term) {
-    if (out.log.hard_state.commit == Index(0)) {
-      // Nothing is committed, so these entries are from an interrupted bootstrap. Startup will
-      // write them again.
-      out.log.entries.clear();
-    } else {
-      // The recorded vote belongs to the older term. etcd has sent no vote in the newer term,
-      // because it would have synced the hard state first.
-      out.log.hard_state.term = entries.back().term;
-      out.log.hard_state.vote = raft::kNoMember;
-    }
-  }
+  RepairTerm(entries, out);
   return out;
 }
 
