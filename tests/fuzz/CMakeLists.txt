@@ -26,7 +26,7 @@ target_link_libraries(ms_fuzz_member PUBLIC ms_kube ms_admin ms_etcd ms_sim_disk
 mainstay_fuzzer(bolt_fuzz snapshot/bolt_fuzz.cc snapshot sim_disk)
 mainstay_fuzzer(compressed_file_fuzz backend/compressed_file_fuzz.cc sim_disk)
 mainstay_fuzzer(compression_fuzz compression/compression_fuzz.cc utl sim_disk)
-mainstay_fuzzer(entry_stream_fuzz snapshot/entry_stream_fuzz.cc snapshot)
+mainstay_fuzzer(segment_stream_fuzz snapshot/segment_stream_fuzz.cc snapshot sim_disk)
 mainstay_fuzzer(http_json_fuzz http/json_fuzz.cc http)
 mainstay_fuzzer(http_websocket_fuzz http/websocket_fuzz.cc http)
 mainstay_fuzzer(kubernetes_fuzz kubernetes/kubernetes_fuzz.cc ctl)

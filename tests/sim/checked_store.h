@@ -8,8 +8,10 @@
 #include <memory>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "store/backend/backend.h"
+#include "store/mvcc/entries.h"
 #include "tests/sim/history.h"
 #include "tests/sim/store_counts.h"
 
@@ -58,7 +60,7 @@ class CheckedStore : public backend::Backend {
   Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
     // A store that has failed rejects every write. The member may repeat a batch before it exits.
     if (host_.powered() && batch.status().ok() && inner_->failure().ok()) {
-      Check(batch, position);
+      MS_RETURN_IF_ERROR(Check(batch, position));
     }
     return inner_->Write(batch, position);
   }
@@ -120,15 +122,33 @@ class CheckedStore : public backend::Backend {
   Buffer ReadCachedRecord(backend::RecordRef ref) const override {
     return inner_->ReadCachedRecord(ref);
   }
+  StatusOr<std::unique_ptr<backend::SegmentCopy>> CopySegments(
+      const backend::Snapshot& snapshot) const override {
+    MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::SegmentCopy> copy, inner_->CopySegments(snapshot));
+    host_.counts.refused_copies += copy == nullptr ? 1 : 0;
+    return copy;
+  }
+  // Damage must not spread, so any corrupt data that arrives counts as lost on this member.
+  Status AdoptSegments(const backend::ValueLogIdentity& identity, Index applied) override {
+    adopted_ = true;
+    ++host_.counts.adopted_copies;
+    return ReportDataLoss(inner_->AdoptSegments(identity, applied));
+  }
   Status read_error() const override { return read_failed_ ? ReadDisk() : Status(); }
 
  private:
   // The steps of a large write take effect only with the batch that advances the position.
-  void Check(const backend::WriteBatch& batch, backend::AppliedPosition position) {
+  Status Check(const backend::WriteBatch& batch, backend::AppliedPosition position) {
+    if (replica_.loads && adopted_) {
+      MS_ASSIGN_OR_RETURN(const backend::WriteBatch whole, WithAdoptedRecords(batch));
+      history_.OnWrite(whole, position, &replica_);
+      return absl::OkStatus();
+    }
     const bool is_step =
         !replica_.loads && !batch.records().empty() && position.index == applied().index;
     if (!is_step && steps_.empty()) {
-      return history_.OnWrite(batch, position, &replica_);
+      history_.OnWrite(batch, position, &replica_);
+      return absl::OkStatus();
     }
     for (size_t i = 0; i < batch.count(); ++i) {
       const backend::WriteBatch::Change change = batch.at(i);
@@ -140,6 +160,25 @@ class CheckedStore : public backend::Backend {
     if (!is_step) {
       history_.OnWrite(std::exchange(steps_, {}), position, &replica_);
     }
+    return absl::OkStatus();
+  }
+  // Returns `batch` together with the records to which its entries point, as read from the copied
+  // segments. The History then compares every copied value with the one that was written.
+  StatusOr<backend::WriteBatch> WithAdoptedRecords(backend::WriteBatch batch) const {
+    std::vector<backend::RecordRef> refs;
+    std::vector<backend::WriteBatch::Change> entries;
+    for (size_t i = 0; i < batch.count(); ++i) {
+      if (batch.at(i).key.starts_with(mvcc::kRevisionEntries)) {
+        refs.push_back(mvcc::RecordOfRevisionEntry(batch.at(i).value).value());
+        entries.push_back(batch.at(i));
+      }
+    }
+    MS_RETURN_IF_ERROR(
+        ReportDataLoss(inner_->ReadRecords(nullptr, refs, [&](size_t i, std::string_view record) {
+          MS_CHECK(mvcc::RevisionEntryDescribes(entries[i].key, entries[i].value, record));
+          batch.AddRecord({refs[i].address, refs[i].crc, Buffer::Copy(record)});
+        })));
+    return batch;
   }
   // Passes `status` to the Host if it says that a record is corrupt or missing, and returns it.
   Status ReportDataLoss(Status status) const {
@@ -159,6 +198,7 @@ class CheckedStore : public backend::Backend {
   History::Replica replica_;
   backend::WriteBatch steps_;
   const Host host_;
+  bool adopted_ = false;  // True if the value log was copied from another member.
   mutable bool read_failed_ = false;
 };
 

@@ -186,8 +186,10 @@ void ClientNetwork::ServeRange(uint64_t call) {
   mvcc::RangeRequest range;
   MS_CHECK(mvcc::DecodeRange(found->second.request, &range));
   StatusOr<ErrorOr<mvcc::RangeResult>> result = server->View().Range(range);
-  if (IsTransientDiskError(result.status())) {
-    // Report an injected read error to the client, as the real Range handler does.
+  const bool met_damage =
+      absl::IsDataLoss(result.status()) && node(found->second.node).has_latent_damage();
+  if (IsTransientDiskError(result.status()) || met_damage) {
+    // Report an injected fault to the client, as the real Range handler does.
     return Respond(call, {.error = Error::kStoreFault});
   }
   if (!result.ok()) {

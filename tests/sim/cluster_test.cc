@@ -182,6 +182,21 @@ TEST(Cluster, RunsReachEveryPartOfTheStorageEngine) {
   EXPECT_TRUE(reached_all()) << "see mainstay_sim --faults job,kill,rot --seeds 40";
 }
 
+TEST(Cluster, ACopyOfTheValueLogSurvivesCrashesAndSpreadsNoDamage) {
+  SetLogLevel(LogLevel::kFatal);
+  StoreCounts all;
+  const auto reached_all = [&all] {
+    return all.adopted_copies >= 10 && all.refused_copies > 0 && all.damaged_stores > 0;
+  };
+  for (uint64_t seed = 1; seed <= 40 && !reached_all(); ++seed) {
+    const RunOptions options{.seed = seed, .faults = {"copy"}};
+    const RunResult result = sim::Run(options);
+    ASSERT_THAT(result.violations, ::testing::IsEmpty()) << "mainstay_sim " << FlagsOf(options);
+    all += result.store;
+  }
+  EXPECT_TRUE(reached_all()) << "see mainstay_sim --faults copy --seeds 40";
+}
+
 TEST(Cluster, ALostValueIsAViolationAlthoughTheMemberCouldRepairIt) {
   Cluster cluster(1, {});
   cluster.StartAll();

@@ -90,18 +90,19 @@ void Faults::InterruptStoreJob(Span length) {
   });
 }
 
-bool Faults::DataIsMissing() {
-  if (damaged_ != nullptr && damaged_->ready() && !damaged_->server().GetHealth().store_faulty &&
-      !damaged_->server().GetHealth().log_incomplete) {
-    damaged_ = nullptr;
-  }
+bool Faults::DataIsMissing(const Node* except) {
+  std::erase_if(damaged_, [](Node* node) {
+    return node->ready() && !node->has_latent_damage() &&
+           !node->server().GetHealth().store_faulty && !node->server().GetHealth().log_incomplete;
+  });
   const auto has_recovered = [](const std::unique_ptr<Node>& node) {
     return !node->reads_fail() && node->ready() && !node->server().GetHealth().store_faulty &&
            !node->server().GetHealth().log_incomplete;
   };
   unreadable_ =
       unreadable_ && !std::all_of(cluster_.nodes.begin(), cluster_.nodes.end(), has_recovered);
-  return replaced_ != nullptr || damaged_ != nullptr || unreadable_ ||
+  const bool damaged = std::ranges::count(damaged_, except) < std::ssize(damaged_);
+  return replaced_ != nullptr || damaged || unreadable_ ||
          (!old_members_.empty() && old_members_.back()->running());
 }
 
@@ -122,7 +123,7 @@ Node* Faults::StopVictim(Span length) {
   world_.Chance(50) ? node.Stop() : node.Kill();
   node.disk().PowerOn(Survival::kEverything, world_.random());
   StartLater(node, length);
-  return damaged_ = &node;
+  return damaged_.emplace_back(&node);
 }
 
 void Faults::DamageOneFile(Node& node, const std::string& dir) {
@@ -141,6 +142,53 @@ void Faults::DamageLog(Span length) {
       DamageOneFile(*node, dir);
     }
   }
+}
+
+// Makes a member need a snapshot, and disturbs the next transfer. One of the two members loses
+// power or has an I/O error, or a segment of the sender is damaged just before it is read.
+void Faults::DisturbCopy(Span length) {
+  world_.Chance(80) ? DamageStore(length) : StopForLong(length);
+  cluster_.network.OnNextSnapshot([this, length](int from, int to) {
+    if (static_cast<size_t>(std::max(from, to)) >= cluster_.nodes.size()) {
+      return;  // One of them is an old member.
+    }
+    Node& sender = *cluster_.nodes[static_cast<size_t>(from)];
+    Node& receiver = *cluster_.nodes[static_cast<size_t>(to)];
+    const uint64_t dice = world_.random().Below(100);
+    if (dice < 50) {
+      DamageSegmentInUse(sender, receiver, length);
+    } else if (dice < 75) {
+      LosePowerSoon(receiver, length);
+    } else if (dice < 90) {
+      FailDiskSoon(receiver, length);
+    } else {
+      LosePowerSoon(sender, length);
+    }
+  });
+}
+
+// Flips a bit in a segment of a running member. The member may never read that bit, so it is
+// restarted later. Its check at startup then settles whether it has lost data. The store of
+// `receiver` may be faulty too, because a third member has an intact one.
+void Faults::DamageSegmentInUse(Node& node, const Node& receiver, Span length) {
+  std::vector<std::string> paths = node.disk().FilesBelow(node.store_dir());
+  std::erase_if(paths, [&node](const std::string& path) {
+    return !path.ends_with(".rec") || node.disk().Content(path).empty();
+  });
+  if (paths.empty() || DataIsMissing(&receiver) || cluster_.nodes.size() < 3) {
+    return;
+  }
+  Random& random = world_.random();
+  const std::string& path = paths[random.Below(paths.size())];
+  node.disk().FlipBit(path, random.Below(node.disk().Content(path).size()), 0);
+  node.ExpectLatentDamage();
+  damaged_.push_back(&node);
+  world_.After(length + std::chrono::seconds(5), [this, &node] {
+    if (!ended_ && node.running() && node.has_latent_damage()) {
+      node.Kill();
+      StartNow(node);
+    }
+  });
 }
 
 // Damages a file of the store or, less often, any file in the member directory.

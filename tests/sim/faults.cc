@@ -34,6 +34,7 @@ const std::vector<Faults::Kind>& Faults::Kinds() {
       {"job", &Faults::InterruptStoreJob},
       {"damage", &Faults::DamageLog},
       {"rot", &Faults::DamageStore},
+      {"copy", &Faults::DisturbCopy},
       {"empty", &Faults::EmptyDirectory},
       {"old", &Faults::StartOldMember},
       {"replace", &Faults::Replace},
@@ -119,12 +120,16 @@ void Faults::Inject(std::string_view name, Node& victim, Span length) {
 void Faults::End() {
   ended_ = true;
   trigger_.reset();
+  cluster_.network.OnNextSnapshot(nullptr);
   cluster_.network.HealAll();
   cluster_.network.streams().EndFaults();
   cluster_.network.SetQuality(quality_);
   for (const std::unique_ptr<Node>& node : cluster_.nodes) {
     if (node->running() && !node->disk().powered()) {
       node->LosePower(AnySurvival());
+    }
+    if (node->running() && node->has_latent_damage()) {
+      node->Kill();  // Its next start finds the damage.
     }
     node->disk().PowerOffAt(0);
     node->OnNextStoreJob(nullptr);

@@ -78,15 +78,17 @@ class Faults {
   void Defragment(Span length);
   void InterruptStoreJob(Span length);
   void DamageLog(Span length);
+  void DisturbCopy(Span length);
   void EmptyDirectory(Span length);
   void StartOldMember(Span length);
   Node* StopVictim(Span length);
   void DamageOneFile(Node& node, const std::string& dir);
   void DamageStore(Span length);
+  void DamageSegmentInUse(Node& node, const Node& receiver, Span length);
   // Returns true while a member has lost data and has not recovered yet. During that time an
   // acknowledged write may survive on only one member. Callers then skip faults that destroy data,
-  // because no cluster could recover from losing that last copy.
-  bool DataIsMissing();
+  // because no cluster could recover from losing that last copy. Damage to `except` does not count.
+  bool DataIsMissing(const Node* except = nullptr);
   // Removes a random member from the cluster and adds a new member on the same machine.
   void Replace(Span length);
   // Like Replace(), but may pause another member for `length` before each step.
@@ -174,9 +176,9 @@ class Faults {
   std::vector<Kind> kinds_;
   const NetworkQuality quality_;
   uint64_t count_ = 0;
-  Node* victim_ = nullptr;    // What AnyNode() returns during Inject().
-  Node* replaced_ = nullptr;  // The node whose member is being replaced, or null.
-  Node* damaged_ = nullptr;   // The node that has lost data and is recovering, or null.
+  Node* victim_ = nullptr;      // What AnyNode() returns during Inject().
+  Node* replaced_ = nullptr;    // The node whose member is being replaced, or null.
+  std::vector<Node*> damaged_;  // The nodes that have lost data and are recovering.
   // True from the injection of read errors until all members have recovered from them.
   bool unreadable_ = false;
   // True if Replace() adds the new member as a learner. It is reset once the learner is promoted.

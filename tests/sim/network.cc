@@ -15,8 +15,8 @@ namespace {
 
 // The longest delay of a local notification, such as a refused or closed connection.
 constexpr Span kNotifyDelayMax = std::chrono::milliseconds(2);
-// The percentage of snapshot chunks in which a lossy network flips a bit. Only snapshots in
-// Mainstay's own format are damaged, not those in etcd's database format.
+// The percentage of snapshot chunks in which a lossy network flips a bit. Only segment streams
+// are damaged, because etcd's database format has no checksum.
 constexpr double kDamagedPercent = 2;
 constexpr uint64_t kSnapshotChunks = 4;
 // The copy of a proposal can be late enough to arrive several terms after the original.
@@ -574,7 +574,7 @@ struct Network::Links::Transfer {
   int from = 0, to = 0;
   Incarnation from_incarnation = 0, to_incarnation = 0;
   raft::Message message;
-  transport::SnapshotFormat format = transport::SnapshotFormat::kEntryStream;
+  transport::SnapshotFormat format = transport::SnapshotFormat::kSegments;
   bool ok = false;
 };
 
@@ -595,10 +595,14 @@ void Network::Links::SendSnapshot(raft::Message message, transport::SnapshotSour
   }
   transfer->to = peer->node;
   transfer->to_incarnation = peer->incarnation;
-  const bool entry_stream = !network_.world_.Chance(network_.quality_.database_percent);
+  if (const auto observer = std::exchange(network_.on_next_snapshot_, nullptr)) {
+    observer(node, peer->node);
+  }
+  const bool segments =
+      !network_.world_.Chance(network_.quality_.database_percent) && source.segments != nullptr;
   transfer->format =
-      entry_stream ? transport::SnapshotFormat::kEntryStream : transport::SnapshotFormat::kDatabase;
-  sources_[transfer->number] = std::move(entry_stream ? source.entry_stream : source.database);
+      segments ? transport::SnapshotFormat::kSegments : transport::SnapshotFormat::kDatabase;
+  sources_[transfer->number] = std::move(segments ? source.segments : source.database);
   SendChunk(transfer);
 }
 
@@ -610,7 +614,7 @@ void Network::Links::SendChunk(const std::shared_ptr<Transfer>& transfer) {
   if (!powered_() || !source.Read(source.size() / kSnapshotChunks + 1, &chunk).ok()) {
     return;
   }
-  if (transfer->format == transport::SnapshotFormat::kEntryStream && !chunk.empty() &&
+  if (transfer->format == transport::SnapshotFormat::kSegments && !chunk.empty() &&
       network_.quality_.lost_percent > 0 && network_.world_.Chance(kDamagedPercent)) {
     chunk[chunk.size() / 2] ^= 1;
   }

@@ -49,6 +49,10 @@ class Network {
   Network(World& world, NetworkQuality quality, SendObserver on_send);
   ~Network();
   void SetTap(Tap tap) { tap_ = std::move(tap); }
+  // Calls `then` once, before the first byte of the next snapshot is read. Null cancels the call.
+  void OnNextSnapshot(std::function<void(int from, int to)> then) {
+    on_next_snapshot_ = std::move(then);
+  }
 
   // Returns the peer transport for a new process on `node`. `powered` reports whether the machine
   // has power. Messages that are sent after a power loss are dropped.
@@ -142,6 +146,7 @@ class Network {
   World& world_;
   NetworkQuality quality_;
   const SendObserver on_send_;
+  std::function<void(int from, int to)> on_next_snapshot_;
   Streams streams_{world_, [this](int from, int to, bool open) { OnStreamChange(from, to, open); }};
   Tap tap_;
   Incarnation next_incarnation_ = 1;

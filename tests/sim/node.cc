@@ -82,7 +82,7 @@ void Node::OnDataLoss(const Status& status) {
 void Node::CheckStoreHealth() {
   if (server().store_ok()) {
     // Startup has verified all records, so earlier damage cannot show up later.
-    store_damaged_ = false;
+    store_damaged_ = latent_damage_;
     store_unreadable_ = reads_fail();
   } else if (server().GetHealth().snapshot_lacks_space) {
     store_damaged_ = true;  // The member gives up its store to make room for the snapshot.
@@ -93,6 +93,7 @@ void Node::CheckStoreHealth() {
 }
 
 void Node::CheckStoreAfterStart() {
+  latent_damage_ = false;
   CheckStoreHealth();
   if (!server().store_ok()) {
     ++store_counts_.damaged_stores;

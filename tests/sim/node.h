@@ -59,6 +59,9 @@ class Node {
   // Allows the member to find its store damaged, until it next has an intact store. Without this
   // call, damage fails the run, even if the member could repair it.
   void ExpectStoreDamage() { store_damaged_ = true; }
+  // The same for damage under a running member, which may go unnoticed until its next start.
+  void ExpectLatentDamage() { store_damaged_ = latent_damage_ = true; }
+  bool has_latent_damage() const { return latent_damage_; }
   // Sets a callback that runs once, just before the next garbage collection or before the next
   // index checkpoint is made durable.
   void OnNextStoreJob(absl::AnyInvocable<void()> then) { on_store_job_ = std::move(then); }
@@ -142,7 +145,7 @@ class Node {
   bool had_checkpoint_ = false;  // True if `store_dir_` had an index checkpoint when it was opened.
   // These two fields are true if a fault has damaged the store or has made it unreadable, and the
   // member has not been seen with an intact store since.
-  bool store_damaged_ = false, store_unreadable_ = false;
+  bool store_damaged_ = false, latent_damage_ = false, store_unreadable_ = false;
   StoreCounts store_counts_;
   absl::AnyInvocable<void()> on_store_job_;
   // The value of Disk::refusals() at the last startup. If the disk's count is higher, a disk

@@ -55,6 +55,8 @@ void PrintStoreCounts(const StoreCounts& counts) {
              counts.starts_from_checkpoint);
   fmt::print("stores: {} compared with the history, {} found damaged at startup\n",
              counts.comparisons, counts.damaged_stores);
+  fmt::print("copies of a value log: {} received, {} refused by a suspect sender\n",
+             counts.adopted_copies, counts.refused_copies);
 }
 
 void PrintBackupCounts(const BackupCounts& counts) {

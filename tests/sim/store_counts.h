@@ -17,6 +17,8 @@ struct StoreCounts {
   uint64_t starts_from_checkpoint = 0;
   uint64_t damaged_stores = 0;  // Startups that found the store damaged or unreadable.
   uint64_t comparisons = 0;     // Full comparisons of a store with the History.
+  uint64_t adopted_copies = 0;  // Value logs that have arrived from another member.
+  uint64_t refused_copies = 0;  // Snapshots without segments, because one of them was suspect.
 
   StoreCounts& operator+=(const StoreCounts& other) {
     sealed_segments += other.sealed_segments;
@@ -29,6 +31,8 @@ struct StoreCounts {
     starts_from_checkpoint += other.starts_from_checkpoint;
     damaged_stores += other.damaged_stores;
     comparisons += other.comparisons;
+    adopted_copies += other.adopted_copies;
+    refused_copies += other.refused_copies;
     return *this;
   }
 };

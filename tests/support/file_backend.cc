@@ -149,10 +149,9 @@ Status FileBackend::Flush() {
 }
 
 Status FileBackend::CheckFiles(const backend::CheckJob& job) {
-  for (backend::ValueScan scan{std::string(job.lower), records_end()}; !scan.done;) {
+  for (backend::ValueScan scan{std::string(job.lower), records_end(), job.check}; !scan.done;) {
     const auto entries = NewIterator(nullptr, scan.next_key, job.upper);
-    MS_RETURN_IF_ERROR(
-        value_log_jobs_->VerifyChunk(job, *entries, value_log_->Pin().get(), &scan, {}));
+    MS_RETURN_IF_ERROR(value_log_jobs_->VerifyChunk(job, *entries, *value_log_->Pin(), &scan, {}));
   }
   return absl::OkStatus();
 }
@@ -205,7 +204,24 @@ Status FileBackend::ReadRecords(const backend::Snapshot* snapshot,
                                 std::span<const backend::RecordRef> refs,
                                 backend::RecordVisitor visit) const {
   const auto* const pinned = static_cast<const FileSnapshot*>(snapshot);
-  return value_log_->Read(pinned != nullptr ? pinned->segments.get() : nullptr, refs, visit);
+  const Status read =
+      value_log_->Read(pinned != nullptr ? pinned->segments.get() : nullptr, refs, visit);
+  if (absl::IsDataLoss(read)) {
+    MutexLock lock(mu_);
+    failure_.Update(read);
+  }
+  return read;
+}
+
+StatusOr<std::unique_ptr<backend::SegmentCopy>> FileBackend::CopySegments(
+    const backend::Snapshot& snapshot) const {
+  return value_log_->Copy(static_cast<const FileSnapshot&>(snapshot).segments);
+}
+
+Status FileBackend::AdoptSegments(const backend::ValueLogIdentity& identity, Index applied) {
+  MutexLock lock(mu_);
+  records_end_ = identity.end;
+  return value_log_->Adopt(identity, applied);
 }
 
 }  // namespace mainstay::testing

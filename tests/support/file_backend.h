@@ -4,6 +4,7 @@
 // members deterministically on a simulated disk and cut the power.
 //
 // Errors      As in production, a failed write or flush makes every later Write() and Flush() fail.
+//             So does a read that finds a damaged record.
 #pragma once
 
 #include <memory>
@@ -63,6 +64,9 @@ class FileBackend : public backend::Backend {
   Buffer ReadCachedRecord(backend::RecordRef ref) const override {
     return value_log_->ReadCached(ref);
   }
+  StatusOr<std::unique_ptr<backend::SegmentCopy>> CopySegments(
+      const backend::Snapshot& snapshot) const override;
+  Status AdoptSegments(const backend::ValueLogIdentity& identity, Index applied) override;
   uint64_t FilesBytes() const override {
     return entries_->FilesBytes() + value_log_->stored_bytes();
   }
@@ -82,10 +86,10 @@ class FileBackend : public backend::Backend {
   const std::string entries_path_ = dir_ + "/rows";
   const FileBackendOptions options_;
   const std::unique_ptr<backend::Backend> entries_ = backend::NewMemoryBackend();
-  std::optional<backend::ValueLog> value_log_;
+  mutable std::optional<backend::ValueLog> value_log_;
   std::optional<backend::ValueLogJobs> value_log_jobs_;
   mutable Mutex mu_;
-  Status failure_ ABSL_GUARDED_BY(mu_);
+  mutable Status failure_ ABSL_GUARDED_BY(mu_);
   uint64_t records_end_ ABSL_GUARDED_BY(mu_) = 0;
   backend::EntryChecksum last_entry_ ABSL_GUARDED_BY(mu_);  // Its index is 0 if there is none.
   Index flushed_ ABSL_GUARDED_BY(mu_);

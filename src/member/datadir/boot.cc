@@ -160,7 +160,11 @@ Status LoadState(const BootContext& boot, const RecoveredLog& log, BootResult& o
   // that the replay is about to delete could get the whole store replaced.
   options.last_compaction_entry = std::max(LastCompactionEntry(log.entries), log.unloaded_to);
   // The caller removes the store's marker next, so the verification must have finished by then.
-  options.check_files_synchronously = out.dir.fault_may_have_passed;
+  // It must also be able to find whatever has made the store faulty.
+  if (out.dir.fault_may_have_passed) {
+    options.check_files_synchronously = true;
+    options.value_check = backend::ValueCheck::kEveryRecord;
+  }
   MS_ASSIGN_OR_RETURN(out.store, mvcc::Store::Open(*out.backend, options));
   return LoadNonKeyState(boot, log.identity.cluster, out);
 }

@@ -18,6 +18,7 @@ namespace {
 Status LoadImported(const PrepareParams& params,
                     const snapshot::Imported& imported,
                     std::string_view v2_store,
+                    bool has_copied_segments,
                     PreparedStore* out) {
   // The applier continues after the message's index. With data from another index, it would skip
   // entries or apply them twice.
@@ -40,8 +41,11 @@ Status LoadImported(const PrepareParams& params,
     MS_RETURN_IF_ERROR(ReplaceMembers(*out->backend, members));
   }
   MS_ASSIGN_OR_RETURN(out->users, LoadUsers(*out->backend));
-  const mvcc::Store::Options options =
+  mvcc::Store::Options options =
       StoreOptionsOf(params.options, params.files, out->dir + kIndexCheckpointFile);
+  // This member has not looked into copied segments yet. It must do so before it gives up its old
+  // store, however large the new one is.
+  options.check_files_synchronously = has_copied_segments;
   MS_ASSIGN_OR_RETURN(out->store, mvcc::Store::Open(*out->backend, options));
   // A store does not record the cluster ID, so 0 is only a placeholder.
   MS_ASSIGN_OR_RETURN(out->cluster, LoadCluster(*out->backend, ClusterId(0), params.options));
@@ -74,29 +78,45 @@ class PinnedSnapshotStream : public ByteStream {
   const std::function<Status()> on_read_;
 };
 
-}  // namespace
-
-StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state, const WorkControl& control) {
-  MS_ASSIGN_OR_RETURN(transport::SnapshotSource source,
-                      OpenSnapshotForPeer(std::move(state), control, [] { return Status(); }));
-  return std::move(source.database);
-}
-
-StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
-                                                        const WorkControl& control,
-                                                        const std::function<Status()>& on_read) {
+// `copy` is null if only the database is wanted.
+StatusOr<transport::SnapshotSource> OpenStreams(PinnedState state,
+                                                std::unique_ptr<backend::SegmentCopy> copy,
+                                                const WorkControl& control,
+                                                const std::function<Status()>& on_read) {
   MS_ASSIGN_OR_RETURN(snapshot::BucketEntries buckets,
                       LoadNonKeyBuckets(*state.backend, state.backend_snapshot.get(),
                                         {state.applied_term, state.applied_index}));
   // The buckets are in memory now. Holding the backend snapshot for the whole transfer would keep
   // RocksDB from freeing old data.
   state.backend_snapshot.reset();
-  MS_ASSIGN_OR_RETURN(
-      snapshot::SnapshotStreams forms,
-      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(buckets), control));
-  return transport::SnapshotSource{
-      std::make_unique<PinnedSnapshotStream>(state.backend, std::move(forms.database), on_read),
-      std::make_unique<PinnedSnapshotStream>(state.backend, std::move(forms.entries), on_read)};
+  MS_ASSIGN_OR_RETURN(snapshot::SnapshotStreams forms,
+                      snapshot::OpenSnapshotStreams(std::move(state.view), std::move(buckets),
+                                                    std::move(copy), control));
+  const auto pin = [&](std::unique_ptr<ByteStream> stream) -> std::unique_ptr<ByteStream> {
+    if (stream == nullptr) {
+      return nullptr;
+    }
+    return std::make_unique<PinnedSnapshotStream>(state.backend, std::move(stream), on_read);
+  };
+  return transport::SnapshotSource{pin(std::move(forms.database)), pin(std::move(forms.segments))};
+}
+
+}  // namespace
+
+StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state, const WorkControl& control) {
+  MS_ASSIGN_OR_RETURN(transport::SnapshotSource source,
+                      OpenStreams(std::move(state), nullptr, control, [] { return Status(); }));
+  return std::move(source.database);
+}
+
+StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
+                                                        const WorkControl& control,
+                                                        const std::function<Status()>& on_read) {
+  // The backend snapshot is exactly at the applied index. Garbage collection may since have written
+  // a segment at a later index, which the receiver would reject.
+  MS_ASSIGN_OR_RETURN(std::unique_ptr<backend::SegmentCopy> copy,
+                      state.backend->CopySegments(*state.backend_snapshot));
+  return OpenStreams(std::move(state), std::move(copy), control, on_read);
 }
 
 StatusOr<Buffer> SnapshotData(const PinnedState& state) {
@@ -147,16 +167,17 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
                       ConfStateToJson(made_->meta.conf_state)},
                      {std::string(kMetaBucket), std::string(kPlacesKey),
                       raft::PlacesToJson(made_->meta.conf_state.places)}};
-  // The import buffers each key-value, and limits its size (32 MiB by default) to bound that
-  // memory. A legitimate key-value above the limit would fail every snapshot, so the limit follows
-  // --max-request-bytes. The factor 4 is a round margin for a key-value that was written under a
-  // higher setting of that flag. The cap keeps the product from overflowing.
+  // The import buffers each entry, and limits its size (32 MiB by default) to bound that memory. A
+  // legitimate key above the limit would fail every snapshot, so the limit follows
+  // --max-request-bytes. The factor 4 is a round margin for a key that was written under a higher
+  // setting of that flag. The cap keeps the product from overflowing.
   options.entry_bytes_max =
       std::max(options.entry_bytes_max,
                4 * std::min<uint64_t>(params_.options.max_request_bytes, UINT32_MAX / 4));
-  if (form == transport::SnapshotFormat::kEntryStream) {
-    MS_ASSIGN_OR_RETURN(import_,
-                        snapshot::BeginEntryStreamImport(*made_->backend, std::move(options)));
+  copies_segments_ = form == transport::SnapshotFormat::kSegments;
+  if (copies_segments_) {
+    MS_ASSIGN_OR_RETURN(import_, snapshot::BeginSegmentImport(params_.files, made_->dir,
+                                                              *made_->backend, std::move(options)));
     return absl::OkStatus();
   }
   // A bbolt file cannot be read front to back, so it is first collected in a temporary file.
@@ -166,21 +187,14 @@ Status ArrivingStore::Begin(transport::SnapshotFormat form) {
   }
   MS_ASSIGN_OR_RETURN(import_, snapshot::BeginSpooledImport(params_.files, spool, *made_->backend,
                                                             std::move(options)));
-  spooled_bytes_ = 0;
   return absl::OkStatus();
-}
-
-Status ArrivingStore::Feed(std::string_view bytes) {
-  if (spooled_bytes_) {
-    *spooled_bytes_ += bytes.size();
-  }
-  return import_->Feed(bytes);
 }
 
 StatusOr<std::unique_ptr<PreparedStore>> ArrivingStore::Finish() {
   MS_ASSIGN_OR_RETURN(const snapshot::Imported imported, import_->Finish());
   import_.reset();
-  MS_RETURN_IF_ERROR(LoadImported(params_, imported, v2_store_.view(), made_.get()));
+  MS_RETURN_IF_ERROR(
+      LoadImported(params_, imported, v2_store_.view(), copies_segments_, made_.get()));
   // Installing this store discards the old store and the WAL, so it must be durable by now.
   MS_CHECK_EQ(made_->backend->flushed_applied_index(), made_->meta.index);
   return std::move(made_);

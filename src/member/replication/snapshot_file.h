@@ -12,7 +12,6 @@
 
 #include <functional>
 #include <memory>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -41,9 +40,9 @@ namespace mainstay::member {
 StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(PinnedState state,
                                                    const WorkControl& control = {});
 // Like OpenSnapshot(), but returns one stream for each snapshot format that a peer may accept:
-// etcd's database file and Mainstay's own format. The streams call `on_read` before each read, and
-// an error from `on_read` fails the read. Objects that `on_read` captures stay alive until the
-// streams are destroyed.
+// etcd's database file and, if possible, the segment stream. The streams call `on_read` before each
+// read, and an error from `on_read` fails the read. Objects that `on_read` captures stay alive
+// until the streams are destroyed.
 StatusOr<transport::SnapshotSource> OpenSnapshotForPeer(PinnedState state,
                                                         const WorkControl& control,
                                                         const std::function<Status()>& on_read);
@@ -89,12 +88,13 @@ class ArrivingStore {
   // Creates the store's directory and prepares to import snapshot data in the given format.
   Status Begin(transport::SnapshotFormat form);
   // Imports the next chunk of snapshot data.
-  Status Feed(std::string_view bytes);
+  Status Feed(std::string_view bytes) { return import_->Feed(bytes); }
   // Returns the disk space that the data so far takes. That is the compressed size of the new
   // store, plus the uncompressed temporary file of a snapshot in etcd's database format.
   // REQUIRES: Begin() has succeeded, and Finish() has not been called.
-  uint64_t DiskBytes() const { return made_->backend->FilesBytes() + spooled_bytes_.value_or(0); }
-  // Completes the import and loads the store. The store is durable when this returns.
+  uint64_t DiskBytes() const { return made_->backend->FilesBytes() + import_->loose_bytes(); }
+  // Completes the import, verifies any copied segments and loads the store. The store is durable
+  // when this returns.
   StatusOr<std::unique_ptr<PreparedStore>> Finish();
 
  private:
@@ -102,7 +102,7 @@ class ArrivingStore {
   const Buffer v2_store_;
   std::unique_ptr<PreparedStore> made_;
   std::unique_ptr<snapshot::StreamingImport> import_;
-  std::optional<uint64_t> spooled_bytes_;  // The size of the temporary file, if there is one.
+  bool copies_segments_ = false;
 };
 
 }  // namespace mainstay::member

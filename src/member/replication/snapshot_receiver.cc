@@ -222,10 +222,10 @@ StatusOr<std::unique_ptr<PreparedStore>> SnapshotReceiver::FinishStore(const Arr
     out = InvalidArgument("the snapshot has no data");
   } else if (store_) {
     // Check that there is space for Finish(). A snapshot in etcd's database format is still in a
-    // temporary file, and importing that file takes up to as much space again. A snapshot in
-    // Mainstay's own format (kEntryStream) was imported as it arrived, and needs no more space.
+    // temporary file, and importing that file takes up to as much space again. A segment
+    // stream was imported as it arrived, and needs no more space.
     const Status space = EnsureFreeSpace(
-        arrival, arrival.form == transport::SnapshotFormat::kEntryStream ? 0 : received_bytes_);
+        arrival, arrival.form == transport::SnapshotFormat::kSegments ? 0 : received_bytes_);
     out = space.ok() ? store_->Finish() : space;
   }
   store_.reset();

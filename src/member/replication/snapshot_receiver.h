@@ -92,7 +92,7 @@ class SnapshotReceiver {
   // next update happens when this count reaches kProgressBytes. A transfer that only trickles in
   // therefore counts as stalled.
   uint64_t fed_bytes_ ABSL_GUARDED_BY(mu_) = 0;
-  // Bytes of the current snapshot imported so far, before compression.
+  // Bytes of the current snapshot imported so far.
   uint64_t received_bytes_ ABSL_GUARDED_BY(mu_) = 0;
   // The size in bytes of this member's damaged or diverged old store when the current snapshot
   // began to arrive, or 0 if there is no such store. EnsureFreeSpace() uses it to decide how far to

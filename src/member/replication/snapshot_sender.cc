@@ -140,7 +140,7 @@ StatusOr<OutgoingSnapshot> SnapshotSender::Open(SnapshotJob order) {
                : Unavailable("the snapshot was canceled because its source store has diverged");
   };
   MS_ASSIGN_OR_RETURN(out.source, OpenSnapshotForPeer(std::move(state), control_, on_read));
-  out.need->snapshot_bytes.store(out.source.entry_stream->size());
+  out.need->snapshot_bytes.store(out.source.database->size());
   MS_LOG(kInfo, "created a snapshot for a follower that lags too far behind")
       .Unsigned("snapshot-index", out.meta.index.value())
       .Unsigned("snapshot-term", out.meta.term.value())

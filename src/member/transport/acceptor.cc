@@ -238,15 +238,15 @@ std::unique_ptr<net::StreamSink> Acceptor::OnRequest(net::Stream& stream) {
                    Buffer::Copy(ProbeResponse(context.loop.clock().WallNow())));
     return discard();
   }
-  // With this request, a leader asks whether this member accepts snapshots in Mainstay's own format
-  // and with compression. etcd does not know the path.
-  if (head.path == kEntryStreamPath && head.method == "GET") {
-    stream.SendHead(kHttpNoContent, {{kCompressionHeader, kZstd}});
+  // With this request, a peer asks whether this member accepts a segment stream. etcd and Mainstay
+  // 0.4.0 do not know the path.
+  if (head.path == kSegmentsPath && head.method == "GET") {
+    stream.SendHead(kHttpNoContent, {});
     stream.End();
     return discard();
   }
   const bool is_stream = head.path.starts_with(kStreams);
-  const bool is_snapshot = head.path == kSnapshotPath || head.path == kEntryStreamPath;
+  const bool is_snapshot = head.path == kSnapshotPath || head.path == kSegmentsPath;
   if (is_stream || is_snapshot || head.path == "/raft" || head.path == kEnvelopesPath) {
     const std::string_view method = is_stream ? "GET" : "POST";
     if (head.method != method) {

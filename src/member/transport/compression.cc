@@ -4,11 +4,6 @@
 #include <string>
 #include <utility>
 
-#include "fmt/format.h"
-
-#include "base/common/check.h"
-#include "base/common/coding.h"
-
 namespace mainstay::transport {
 namespace {
 
@@ -155,43 +150,6 @@ void EntryCompressor::Evict() {
     recent_bytes_ -= recent_.front().plain.size();
     recent_.pop_front();
   }
-}
-
-void AppendSnapshotBlock(PayloadCodec& codec, const Buffer& plain, BufferChain* out) {
-  MS_CHECK_LE(plain.size(), kSnapshotBlockBytesMax);
-  Buffer payload = codec.Compress(plain);
-  std::string length;
-  AppendBE64(&length, payload.size());
-  out->Append(Buffer::Copy(length));
-  out->Append(std::move(payload));
-}
-
-Status SnapshotBlockDecoder::Feed(std::string_view in, std::vector<Buffer>* out) {
-  while (!in.empty()) {
-    at_boundary_ = false;
-    if (!bytes_.Feed(&in)) {
-      break;
-    }
-    if (std::exchange(in_length_, !in_length_)) {
-      const uint64_t length = bytes_.number();
-      // The longest valid payload is an uncompressed block with kEscape. The check keeps a peer
-      // from making this member collect more. A sender never writes an empty block. Accepting those
-      // would let a peer keep a transfer open without progress.
-      if (length == 0 || length > kSnapshotBlockBytesMax + kEscape.size()) {
-        return DataLoss(fmt::format("a snapshot block has the invalid length {}", length));
-      }
-      bytes_.Want(length);
-      continue;
-    }
-    MS_ASSIGN_OR_RETURN(Buffer plain, codec_.Decode(bytes_.Finish(), kSnapshotBlockBytesMax));
-    if (plain.empty()) {
-      return DataLoss("a snapshot block is empty");
-    }
-    out->push_back(std::move(plain));
-    bytes_.Want(8);
-    at_boundary_ = true;
-  }
-  return absl::OkStatus();
 }
 
 }  // namespace mainstay::transport

@@ -1,5 +1,5 @@
-// Compression between Mainstay members, for large Raft entries and for snapshots. Two members use
-// it only after both have sent kCompressionHeader. docs/internals/peer-protocol.md has the formats.
+// Compresses large Raft entries between Mainstay members. Two members use compression only after
+// both have sent kCompressionHeader. docs/internals/peer-protocol.md has the format.
 //
 // Invariants  I1 Each entry is compressed alone. With shared history, the size of an entry that an
 //                attacker chooses would reveal the content of other entries (decision D130).
@@ -14,14 +14,12 @@
 #include <deque>
 #include <memory>
 #include <string_view>
-#include <vector>
 
 #include "base/common/buffer.h"
 #include "base/common/status.h"
 #include "base/compress/backoff.h"
 #include "base/compress/codec.h"
 #include "base/env/clock.h"
-#include "member/transport/stream_codec.h"
 #include "raft/types.h"
 
 namespace mainstay::transport {
@@ -39,9 +37,6 @@ inline constexpr size_t kCompressedEntryBytesMin = 4 << 10;
 // Maximum original size of all compressed entries in one Raft message. It bounds the time for which
 // one message keeps the receiver's event loop from its heartbeats.
 inline constexpr size_t kCompressedMessageBytesMax = 2 << 20;
-// Maximum original size of one block of a compressed snapshot. A block is decompressed as a whole,
-// so this bounds the memory and the time that one step takes.
-inline constexpr size_t kSnapshotBlockBytesMax = 256 << 10;
 
 // Converts between bytes and their "payload", which is the form that they have on a connection with
 // compression. A payload that does not begin with a zero byte is the original bytes themselves.
@@ -109,27 +104,6 @@ class EntryCompressor {
   size_t recent_bytes_ = 0;
   // The time at which the rate limit will have paid for all compression so far.
   MonoTime paid_at_{};
-};
-
-// Appends one block of a compressed snapshot to `out`.
-// REQUIRES: plain.size() <= kSnapshotBlockBytesMax.
-void AppendSnapshotBlock(PayloadCodec& codec, const Buffer& plain, BufferChain* out);
-
-// Decodes the blocks of a compressed snapshot from input that arrives in arbitrary parts.
-class SnapshotBlockDecoder {
- public:
-  // Each block is a length of 8 bytes, followed by a payload of that length.
-  SnapshotBlockDecoder() { bytes_.Want(8); }
-  // Consumes all of `in`, and appends the original bytes of each complete block to `out`.
-  Status Feed(std::string_view in, std::vector<Buffer>* out);
-  // Returns true if the input so far ends with a complete block.
-  bool at_boundary() const { return at_boundary_; }
-
- private:
-  PayloadCodec codec_;
-  ByteCollector bytes_;
-  bool in_length_ = true;
-  bool at_boundary_ = true;
 };
 
 }  // namespace mainstay::transport

@@ -70,16 +70,15 @@ struct CallResponse {
 using CallDone = absl::AnyInvocable<void(StatusOr<CallResponse>)>;
 
 // The format in which a snapshot is sent. kDatabase is etcd's bbolt file, which every member
-// accepts. kEntryStream is Mainstay's own format (store/snapshot/entry_stream.h), which the
-// receiver can import as it arrives.
-enum class SnapshotFormat : uint8_t { kDatabase, kEntryStream };
+// accepts. kSegments is the segment stream (store/snapshot/segment_stream.h), which only Mainstay
+// accepts.
+enum class SnapshotFormat : uint8_t { kDatabase, kSegments };
 
-// A snapshot to send, offered both as etcd's bbolt file and in Mainstay's own format. The network
-// reads only the format that the peer accepts, and keeps that byte stream open until the peer has
-// responded. Reads may block on the disk.
+// A snapshot to send, in both formats. The network reads only one of them, and keeps that byte
+// stream open until the peer has responded. Reads may block on the disk.
 struct SnapshotSource {
   std::unique_ptr<ByteStream> database;
-  std::unique_ptr<ByteStream> entry_stream;
+  std::unique_ptr<ByteStream> segments;  // Null if only the database can be sent.
 };
 
 // Receives the data of an incoming snapshot. The network calls Write() and Finish() on its event

@@ -14,16 +14,13 @@ namespace mainstay::transport {
 SnapshotReceiver::SnapshotReceiver(Acceptor& acceptor, net::Stream& stream)
     : acceptor_(acceptor),
       stream_(stream),
-      format_(stream.head().path == kEntryStreamPath ? SnapshotFormat::kEntryStream
-                                                     : SnapshotFormat::kDatabase),
+      format_(stream.head().path == kSegmentsPath ? SnapshotFormat::kSegments
+                                                  : SnapshotFormat::kDatabase),
       began_(stream.loop().clock().Now()),
       gate_(net::LoopGate::Open(stream.loop())) {
   // The Acceptor rejects further snapshots while too many are arriving.
   ++acceptor_.snapshots_;
   head_.Want(8);  // The body begins with the length of the Raft message.
-  if (AgreesToCompress(stream.head().headers)) {
-    blocks_.emplace();
-  }
 }
 
 SnapshotReceiver::~SnapshotReceiver() {
@@ -52,27 +49,13 @@ void SnapshotReceiver::OnBody(Buffer data) {
   if (acceptor_.links_ != nullptr) {
     acceptor_.links_->context().host.OnSnapshotData();
   }
-  if (const Status status = Enqueue(data.Within(in)); !status.ok()) {
-    return Fail(kHttpBadRequest, fmt::format("failed to decode snapshot ({})", Message(status)));
-  }
+  waiting_.push_back(data.Within(in));
+  waiting_bytes_ += in.size();
   // The disk is behind. Pausing lets TCP slow the sender down, until Written() resumes the input.
   if (waiting_bytes_ >= kSnapshotBufferBytes) {
     stream_.SetInputPaused(true);
   }
   WriteNext();
-}
-
-Status SnapshotReceiver::Enqueue(Buffer data) {
-  const size_t first = waiting_.size();
-  if (blocks_) {
-    MS_RETURN_IF_ERROR(blocks_->Feed(data.view(), &waiting_));
-  } else {
-    waiting_.push_back(std::move(data));
-  }
-  for (size_t i = first; i < waiting_.size(); ++i) {
-    waiting_bytes_ += waiting_[i].size();
-  }
-  return absl::OkStatus();
 }
 
 void SnapshotReceiver::ReadMessage() {
@@ -145,10 +128,7 @@ void SnapshotReceiver::Written(const Status& status) {
 
 void SnapshotReceiver::OnEnd() {
   complete_ = true;
-  // A compressed body has no announced length, so only its blocks show that it was cut short.
-  if (blocks_ && !blocks_->at_boundary()) {
-    Fail(kHttpBadRequest, "failed to decode snapshot (unexpected EOF)");
-  } else if (state_ == State::kSnapshotData) {
+  if (state_ == State::kSnapshotData) {
     WriteNext();
   } else if (state_ != State::kOver) {
     Fail(kHttpBadRequest, "failed to decode raft message (unexpected EOF)");

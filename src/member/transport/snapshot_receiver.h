@@ -4,7 +4,7 @@
 // Threads     All methods run on the "peer" event loop.
 // Limits      The Raft message may have up to kSnapshotMessageMax bytes. The receiver stops reading
 //             from the socket while kSnapshotBufferBytes of data are waiting to be passed to the
-//             SnapshotSink. Compressed data counts with its original size.
+//             SnapshotSink.
 #pragma once
 
 #include <memory>
@@ -38,8 +38,6 @@ class SnapshotReceiver : public net::StreamSink {
 
  private:
   void ReadMessage();
-  // Appends the snapshot data in `data` to `waiting_`, after decompressing it if necessary.
-  Status Enqueue(Buffer data);
   void WriteNext();
   void Written(const Status& status);
   void Complete();
@@ -54,7 +52,6 @@ class SnapshotReceiver : public net::StreamSink {
   State state_ = State::kLength;
   ByteCollector head_;
   raft::Message message_;
-  std::optional<SnapshotBlockDecoder> blocks_;  // Set if the snapshot is compressed.
   std::unique_ptr<SnapshotSink> sink_;
   bool writing_ = false;
   uint64_t snapshot_bytes_ = 0;

@@ -1,6 +1,5 @@
 #include "member/transport/snapshot_sender.h"
 
-#include <optional>
 #include <utility>
 
 #include "fmt/format.h"
@@ -20,9 +19,8 @@ namespace mainstay::transport {
 struct SnapshotSender::Source {
   std::unique_ptr<ByteStream> snapshot;
   uint64_t size = 0;
-  std::optional<PayloadCodec> codec;  // Set if the snapshot is compressed.
   std::string read;
-  BufferChain chunk;
+  Buffer chunk;
   Status status;
 };
 
@@ -57,44 +55,31 @@ void SnapshotSender::QueryFormat() {
     return Finish("the member has no URL");
   }
   Start(link_.context.posts, link_.urls.Pick(),
-        {.path = kEntryStreamPath,
+        {.path = kSegmentsPath,
          .headers = HeadersOf(link_.context.identity),
          .timeout = kFormatQueryTimeout});
 }
 
 void SnapshotSender::Begin(SnapshotFormat format) {
-  const bool entry_stream = format == SnapshotFormat::kEntryStream;
-  source_->snapshot = std::move(entry_stream ? offered_.entry_stream : offered_.database);
+  const bool segments = format == SnapshotFormat::kSegments;
+  source_->snapshot = std::move(segments ? offered_.segments : offered_.database);
   source_->size = source_->snapshot->size();
   offered_ = {};  // Release the other format now, because the transfer can take long.
   MS_LOG(kInfo, "sending database snapshot")
       .Unsigned("snapshot-index", message_.snapshot ? message_.snapshot->meta.index.value() : 0)
       .Hex("remote-peer-id", message_.to.value())
-      .Str("form", entry_stream ? "rows" : "database")
+      .Str("form", segments ? "segments" : "database")
       .Unsigned("bytes", source_->size);
   net::ClientRequest request;
   request.method = "POST";
-  request.path = entry_stream ? kEntryStreamPath : kSnapshotPath;
+  request.path = segments ? kSegmentsPath : kSnapshotPath;
   request.headers = link_.context.HeadersFor(message_.to);
   request.headers.emplace_back("Content-Type", "application/octet-stream");
   BufferChain frame;
   AppendFrame(message_, &frame);
   request.body_bytes = frame.size() + source_->size;
-  // A bbolt file is meant for etcd, which cannot decompress it. The compressed size is unknown in
-  // advance, so the body is chunked. OnRead() ends it after the last read, which an empty snapshot
-  // would not have.
-  if (entry_stream && peer_decompresses_ && source_->size > 0) {
-    source_->codec.emplace();
-    request.headers.emplace_back(kCompressionHeader, kZstd);
-    request.body_bytes = net::ClientRequest::kChunked;
-  }
   Start(link_.context.posts, url_, std::move(request));
-  Write(frame);
-}
-
-void SnapshotSender::Write(const BufferChain& bytes) {
-  sent_bytes_ += bytes.size();
-  for (const Buffer& part : bytes) {
+  for (const Buffer& part : frame) {
     exchange_->Write(part);
   }
 }
@@ -122,11 +107,7 @@ void SnapshotSender::ReadNext() {
     if (source->status.ok() && source->read.size() != n) {
       source->status = Internal("the snapshot is shorter than its announced size");
     }
-    if (source->status.ok() && source->codec) {
-      AppendSnapshotBlock(*source->codec, Buffer::Copy(source->read), &source->chunk);
-    } else {
-      source->chunk.Append(Buffer::Copy(source->read));
-    }
+    source->chunk = Buffer::Copy(source->read);
     gate->Post([this, n] { OnRead(n); });
   });
   if (!taken) {
@@ -143,29 +124,21 @@ void SnapshotSender::OnRead(size_t bytes) {
   offset_ += bytes;
   // The body must not exceed its announced Content-Length (invariant I1).
   MS_CHECK_LE(offset_, source_->size);
-  Write(std::exchange(source_->chunk, {}));
-  if (source_->codec && offset_ == source_->size) {
-    exchange_->EndChunkedBody();
-  }
-}
-
-void SnapshotSender::OnHead(int status, const net::Headers& headers) {
-  Requester::OnHead(status, headers);
-  peer_decompresses_ = AgreesToCompress(headers);
+  exchange_->Write(std::exchange(source_->chunk, {}));
 }
 
 void SnapshotSender::OnEnd(const net::Ended& ended) {
   // If this is the response to the request from QueryFormat(), choose the format and start the
   // transfer:
-  // - Status 204: the peer accepts Mainstay's own snapshot format.
+  // - Status 204: the peer accepts a segment stream.
   // - Any 4xx status: the peer needs a bbolt file. etcd responds with 404, but an HTTP proxy in
   //   between may change the status.
   // Any other result says nothing about the format. A Mainstay peer that is starting responds with
   // 503, for example. The transfer then fails, and Raft asks for another one.
   const bool unknown = status_ >= kHttpBadRequest && status_ < kHttpInternalError;
   if (ended.ok() && source_->snapshot == nullptr && (status_ == kHttpNoContent || unknown)) {
-    return Begin(status_ == kHttpNoContent ? SnapshotFormat::kEntryStream
-                                           : SnapshotFormat::kDatabase);
+    const bool segments = status_ == kHttpNoContent && offered_.segments != nullptr;
+    return Begin(segments ? SnapshotFormat::kSegments : SnapshotFormat::kDatabase);
   }
   if (ended.ok() && status_ == kHttpNoContent) {
     return Finish({});
@@ -187,8 +160,7 @@ void SnapshotSender::Finish(std::string failure) {
     metrics_.seconds.Observe(Seconds(link_.context.loop.clock().Now() - began_));
     MS_LOG(kInfo, "sent database snapshot")
         .Hex("remote-peer-id", message_.to.value())
-        .Unsigned("bytes", source_->size)
-        .Unsigned("bytes-sent", sent_bytes_);
+        .Unsigned("bytes", source_->size);
   } else {
     metrics_.failures.Add();
     MS_LOG(kWarn, "failed to send database snapshot")

@@ -1,12 +1,9 @@
 // SnapshotSender sends one snapshot to a peer. It first asks the peer, with a GET request, whether
-// to use Mainstay's own snapshot format or etcd's bbolt file. It then POSTs the Raft message,
-// followed by the snapshot's data. The data is compressed if the peer has offered that. Mainstay's
-// format is called an "entry stream". The receiver can import it while it arrives, whereas a bbolt
-// file must be complete first.
+// it accepts a segment stream or needs etcd's bbolt file. It then POSTs the Raft message, followed
+// by the snapshot's data.
 //
 // Invariants  I1 The request body never exceeds its announced length.
-// Threads     All methods run on the "peer" event loop. The snapshot is read and compressed on the
-//             work pool.
+// Threads     All methods run on the "peer" event loop. The snapshot is read on the work pool.
 // Errors      A rejection, a broken connection or a disk error is reported once, as text, to the
 //             Done callback.
 // Limits      The sender reads kSnapshotChunk bytes at a time, after the socket has accepted the
@@ -25,14 +22,14 @@
 namespace mainstay::transport {
 
 inline constexpr char kSnapshotPath[] = "/raft/snapshot";
-inline constexpr char kEntryStreamPath[] = "/mainstay/snapshot";
+inline constexpr char kSegmentsPath[] = "/mainstay/segments";
 // The peer answers the query without any work, so this only has to cover a new connection.
 inline constexpr std::chrono::nanoseconds kFormatQueryTimeout = std::chrono::seconds(10);
 // If the work pool's queue is full, a read is submitted again after this pause. It is a round
 // choice: a shorter one polls the pool more often, and a longer one leaves the link idle.
 inline constexpr std::chrono::nanoseconds kFullPoolPause = std::chrono::milliseconds(20);
-// Each chunk becomes one block of a compressed snapshot.
-inline constexpr size_t kSnapshotChunk = kSnapshotBlockBytesMax;
+// One job on the work pool reads this much, which takes it a few milliseconds at most.
+inline constexpr size_t kSnapshotChunk = 256 << 10;
 // The peer may import a large store before it responds. Giving up sooner would start the whole
 // transfer again.
 inline constexpr std::chrono::nanoseconds kSnapshotResponseTimeout = std::chrono::hours(1);
@@ -46,7 +43,6 @@ class SnapshotSender : public Requester {
   SnapshotSender(LinkRef link, raft::Message message, SnapshotSource snapshot, Done done);
   ~SnapshotSender() override;
 
-  void OnHead(int status, const net::Headers& headers) override;
   void OnDrained() override;
   void OnEnd(const net::Ended& ended) override;
 
@@ -58,7 +54,6 @@ class SnapshotSender : public Requester {
   // is destroyed meanwhile, the read finishes but OnRead() is skipped.
   void ReadNext();
   void OnRead(size_t bytes);
-  void Write(const BufferChain& bytes);
   void Finish(std::string failure);
 
   const raft::Message message_;
@@ -69,9 +64,7 @@ class SnapshotSender : public Requester {
   const std::shared_ptr<Source> source_;
   const SnapshotMetrics metrics_;
   const MonoTime began_;
-  uint64_t offset_ = 0;      // Snapshot bytes written to the request so far, before compression.
-  uint64_t sent_bytes_ = 0;  // The size of the request body so far.
-  bool peer_decompresses_ = false;
+  uint64_t offset_ = 0;  // Snapshot bytes written to the request so far.
   net::LoopTimer start_;
   net::LoopTimer response_deadline_;
   bool reading_ = false;  // True from ReadNext() until OnRead().

@@ -306,9 +306,7 @@ void Exchange::Connection::Serve(Exchange& user) {
     fmt::format_to(std::back_inserter(head), "{}: {}\r\n", name, value);
   }
   const uint64_t length = std::max<uint64_t>(request.body_bytes, request.body.size());
-  if (length == ClientRequest::kChunked) {
-    head += "Transfer-Encoding: chunked\r\n";
-  } else if (length > 0 || request.method == "POST") {
+  if (length > 0 || request.method == "POST") {
     fmt::format_to(std::back_inserter(head), "Content-Length: {}\r\n", length);
   }
   if (!request.reuse) {
@@ -458,20 +456,6 @@ Exchange::~Exchange() {
 }
 
 void Exchange::Write(const Buffer& bytes) {
-  // An empty chunk would end the body.
-  if (request_.body_bytes != ClientRequest::kChunked || bytes.empty()) {
-    return Queue(bytes);
-  }
-  Queue(Buffer::Copy(fmt::format("{:x}\r\n", bytes.size())));
-  Queue(bytes);
-  Queue(Buffer::Static("\r\n"));
-}
-
-void Exchange::EndChunkedBody() {
-  Queue(Buffer::Static("0\r\n\r\n"));
-}
-
-void Exchange::Queue(const Buffer& bytes) {
   // Until the connection is open, a failed handshake may replace it with one to another address.
   if (connection_ == nullptr || (request_.http2 && !connection_->is_open())) {
     request_.body.Append(bytes);

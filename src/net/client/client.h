@@ -55,10 +55,6 @@ struct ClientOptions {
 };
 
 struct ClientRequest {
-  // The value of `body_bytes` for a body of unknown size, which is sent with chunked encoding.
-  // `body` must then be empty. The caller uses Exchange::Write() and Exchange::EndChunkedBody().
-  static constexpr uint64_t kChunked = UINT64_MAX;
-
   std::string method = "GET";
   std::string path = "/";
   // The request's header fields. The client adds Host and Content-Length.
@@ -123,8 +119,6 @@ class Exchange {
   // Appends `bytes` to the request body. REQUIRES: The total size announced in
   // ClientRequest::body_bytes includes these bytes.
   void Write(const Buffer& bytes);
-  // Ends the request body. REQUIRES: ClientRequest::body_bytes is kChunked.
-  void EndChunkedBody();
   // Returns the number of request bytes that the kernel has not accepted yet.
   size_t unsent_bytes() const;
   // Returns true while the request has a TCP connection, whose TLS handshake may be unfinished.
@@ -135,7 +129,6 @@ class Exchange {
   class Connection;
   Exchange(Client& client, Url url, ClientRequest request, ResponseSink& sink);
   void Begin();
-  void Queue(const Buffer& bytes);
   void Connect();
   void OnDialed(const DialResult& result);
   void HandshakeFailed(int error, std::string reason);

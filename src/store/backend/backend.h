@@ -44,6 +44,7 @@
 #include "base/common/status.h"
 #include "base/common/types.h"
 #include "base/common/work_control.h"
+#include "base/env/byte_stream.h"
 
 namespace mainstay {
 class FileSystem;
@@ -217,6 +218,15 @@ struct GarbageCollectionJob {
   WorkControl control{};
 };
 
+// How thoroughly the value log is verified.
+enum class ValueCheck : uint8_t {
+  // Compares the stored bytes with their checksums, and decompresses only a sample of the records.
+  kStoredBytes,
+  // Decompresses every record and compares it with its entry. This is slow. It also finds a block
+  // or an entry that was already wrong when its checksum was computed, as after a memory error.
+  kEveryRecord,
+};
+
 // Arguments of Backend::CheckFiles().
 struct CheckJob {
   // The key range [lower, upper) of the backend entries that point into the value log. The check
@@ -231,6 +241,40 @@ struct CheckJob {
   std::function<bool()> compaction_pending;
   // If true, CheckFiles() finishes the whole check before it returns, even for a large store.
   bool synchronous = false;
+  ValueCheck check = ValueCheck::kStoredBytes;
+  // Returns true if the entry with this key and value describes `record`. It may be null.
+  bool (*describes)(std::string_view key,
+                    std::string_view value,
+                    std::string_view record) = nullptr;
+};
+
+// What a store must know about a value log, besides the files of its segments.
+struct ValueLogIdentity {
+  uint64_t store_id = 0;  // The ID that is mixed into the checksums of the segments.
+  uint64_t end = 0;       // The end address.
+};
+
+// The most segments that one member copies to another. The receiver keeps each of them open.
+inline constexpr size_t kCopiedSegmentsMax = 1024;
+
+// The files of a value log as they are stored, for a copy to another member. It keeps the disk
+// space of those files in use, and must not outlive the backend. Not thread-safe.
+struct SegmentCopy {
+  struct Segment {
+    std::string name;  // The name of its file.
+    // A read fails if a block does not match its checksum. Nothing is decompressed.
+    std::unique_ptr<ByteStream> bytes;
+  };
+  // Verifies those of the given records that the checksums of the blocks do not cover. Call it for
+  // all live records, in order, after `files` have been read.
+  std::function<Status(std::span<const RecordRef>)> verify;
+  // Call it after the last verify(). It starts a check of every record in the background. Without
+  // that check, a member could keep sending a record that every receiver later finds damaged.
+  std::function<void()> on_sent = [] {};
+  // Call it if the copy could not be read. See Backend::CopySegments().
+  std::function<void(const Status&)> on_failure;
+  ValueLogIdentity identity;
+  std::vector<Segment> files;  // In the order of their addresses.
 };
 
 // The interface of the storage engine. OpenRocks() and NewMemoryBackend() create implementations.
@@ -263,12 +307,14 @@ class Backend {
   // retries a failed read in the background, and the error clears once a retry succeeds.
   virtual Status read_error() const { return absl::OkStatus(); }
 
-  // Returns the random ID that the store received at its creation, or 0 for an in-memory store.
+  // Returns the random ID that the store received at its creation or from AdoptSegments(). Returns
+  // 0 for an in-memory store.
   virtual uint64_t id() const { return 0; }
   // Verifies the checksums of RocksDB's table files and of all value log records that are still in
   // use. Returns DataLoss for a mismatch, or the error of a failed read. For a large store, the
   // check would delay startup. The call then returns OK at once, and checks in the background.
-  // failure() and read_error() report any problem that it finds.
+  // failure() and read_error() report any problem that it finds. After AdoptSegments(), this call
+  // also starts a check of every record in the background, until one such check has finished.
   virtual Status CheckFiles(const CheckJob& /*job*/) { return absl::OkStatus(); }
   // Returns the index and checksum of the last non-empty Raft entry that was applied. Startup
   // compares them with the WAL, to check that the store and the WAL belong together. Returns
@@ -313,6 +359,21 @@ class Backend {
   // Returns the record if it is in memory or in the kernel's page cache, and an empty buffer
   // otherwise. Never waits for the disk.
   virtual Buffer ReadCachedRecord(RecordRef /*ref*/) const { return {}; }
+
+  // Returns the value log's files, which hold at least the records that are live in `snapshot`.
+  // Fails if the buffered records cannot be written. Returns null if the store has no such files.
+  // Also returns null once after each SegmentCopy::on_failure(). The caller then falls back to
+  // ReadRecords(), which is not hindered by damaged garbage, and reports any other damage.
+  virtual StatusOr<std::unique_ptr<SegmentCopy>> CopySegments(const Snapshot& /*snapshot*/) const {
+    return nullptr;
+  }
+  // Opens the segments in the store's directory as its value log. The caller has put the files of a
+  // SegmentCopy there and synced them. `applied` is the Raft index of the snapshot that was copied.
+  // Returns DataLoss if the files do not fit `identity`. After an error, the store can only be
+  // closed. REQUIRES: nothing has been written to the store.
+  virtual Status AdoptSegments(const ValueLogIdentity& /*identity*/, Index /*applied*/) {
+    return FailedPrecondition("store: an in-memory store cannot hold segments");
+  }
 
   // Returns the disk space of the store in bytes, including garbage that has not been collected.
   virtual uint64_t FilesBytes() const = 0;

@@ -35,6 +35,8 @@ constexpr int kDeltaLevel = -1;
 constexpr size_t kCachedBaseBytesMax = 2 << 20;
 // Load() searches for block headers with reads of this size.
 constexpr size_t kScanBytes = 64 << 10;
+// ReadStoredBlocks() reads whole blocks until it has this many bytes.
+constexpr size_t kStoredReadBytes = 256 << 10;
 // The block table is followed by the number of its entries and by a checksum, 4 bytes each.
 constexpr size_t kBlockTableEndBytes = 8;
 
@@ -181,17 +183,12 @@ Status CompressedFile::Reader::Decompress(const std::pair<Block, Block>& bounds,
                                           std::string_view base,
                                           size_t at,
                                           std::string* out) const {
-  const auto& [block, next] = bounds;
-  const std::optional<BlockHeader> header = ParseBlockHeader(stored, file_->salt_);
-  const std::string_view frame =
-      header ? stored.substr(sizeof(BlockHeader), header->stored_bytes) : "";
-  if (!header || header->offset != block.offset || header->base != block.base ||
-      header->content_bytes < next.offset - block.offset || header->stored_crc != Crc32c(frame)) {
-    return DataLoss(fmt::format("does not match its checksum at offset {}", block.position));
-  }
+  const Block& block = bounds.first;
+  MS_ASSIGN_OR_RETURN(const VerifiedBlock verified, file_->VerifyBlock(bounds, stored));
   thread_local compress::Decompressor decompressor;
-  out->resize(at + header->content_bytes);
-  const Status status = decompressor.DecompressInto(frame, std::span(*out).subspan(at), base);
+  out->resize(at + verified.content_bytes);
+  const Status status =
+      decompressor.DecompressInto(verified.frame, std::span(*out).subspan(at), base);
   return status.ok() ? status
                      : Annotate(absl::StatusCode::kDataLoss, status,
                                 fmt::format("has a block at offset {} that ", block.position));
@@ -417,19 +414,96 @@ Status CompressedFile::Append(std::string_view bytes, std::span<const size_t> pi
 }
 
 Status CompressedFile::Finish() {
-  static_assert(sizeof(Block) == 12);
   writer_.reset();
-  std::string table;
+  uint32_t count = 0;
   {
     MutexLock lock(mu_);
     blocks_.shrink_to_fit();
-    table.assign(reinterpret_cast<const char*>(blocks_.data()), blocks_.size() * sizeof(Block));
+    count = CheckedOffset(blocks_.size() - 1);
   }
-  const size_t entry_bytes = table.size();
-  table.resize(entry_bytes + kBlockTableEndBytes);
-  StoreLE(&table[entry_bytes], CheckedOffset(entry_bytes / sizeof(Block)));
+  return file_.WriteAt(stored_bytes(), EncodeTable(count));
+}
+
+std::string CompressedFile::EncodeTable(uint32_t count) const {
+  static_assert(sizeof(Block) == 12);
+  const size_t entry_bytes = (size_t{count} + 1) * sizeof(Block);
+  std::string table(entry_bytes + kBlockTableEndBytes, '\0');
+  {
+    MutexLock lock(mu_);
+    MS_CHECK_LT(size_t{count}, blocks_.size());
+    std::memcpy(table.data(), blocks_.data(), count * sizeof(Block));
+    StoreLE(&table[count * sizeof(Block)], Block{blocks_[count].offset, blocks_[count].position});
+  }
+  StoreLE(&table[entry_bytes], count + 1);
   StoreLE(&table[entry_bytes + 4], Crc32c({table.data(), entry_bytes + 4}) ^ salt_);
-  return file_.WriteAt(stored_bytes(), table);
+  return table;
+}
+
+uint64_t CompressedFile::FinishedBytes(uint32_t count) const {
+  MutexLock lock(mu_);
+  MS_CHECK_LT(size_t{count}, blocks_.size());
+  return blocks_[count].position + (uint64_t{count} + 1) * sizeof(Block) + kBlockTableEndBytes;
+}
+
+CompressedFile::BlockRange CompressedFile::BlocksBetween(uint64_t from, uint64_t to) const {
+  MutexLock lock(mu_);
+  MS_CHECK_LE(to, uint64_t{blocks_.back().offset});
+  const auto first = std::ranges::upper_bound(blocks_, from, {}, &Block::offset) - 1;
+  const auto after = std::ranges::lower_bound(blocks_, to, {}, &Block::offset);
+  return {static_cast<uint32_t>(first - blocks_.begin()),
+          static_cast<uint32_t>(after - blocks_.begin())};
+}
+
+bool CompressedFile::IsCompressedBlock(uint64_t offset, size_t length) const {
+  MutexLock lock(mu_);
+  const auto next = std::ranges::upper_bound(blocks_, offset, {}, &Block::offset);
+  if (next == blocks_.end()) {
+    return false;
+  }
+  const Block& block = next[-1];
+  return block.base != kRawBlock && block.offset == offset && next->offset == offset + length;
+}
+
+void CompressedFile::SkipRawBlocks(BlockRange* blocks) const {
+  MutexLock lock(mu_);
+  while (!blocks->empty() && blocks_[blocks->begin].base == kRawBlock) {
+    ++blocks->begin;
+  }
+}
+
+Status CompressedFile::ReadStoredBlocks(BlockRange* blocks, std::string* out) const {
+  std::vector<Block> entries;  // Those of the blocks to read, and the entry after them.
+  {
+    MutexLock lock(mu_);
+    MS_CHECK(!blocks->empty() && blocks->end < blocks_.size());
+    entries.push_back(blocks_[blocks->begin]);
+    while (!blocks->empty() &&
+           entries.back().position - entries.front().position < kStoredReadBytes) {
+      entries.push_back(blocks_[++blocks->begin]);
+    }
+  }
+  const uint64_t from = entries.front().position;
+  MS_RETURN_IF_ERROR(Reader().ReadStored(file_, from, entries.back().position, out));
+  for (size_t i = 0; i + 1 < entries.size(); ++i) {
+    const std::string_view stored = std::string_view(*out).substr(entries[i].position - from);
+    MS_RETURN_IF_ERROR(VerifyBlock({entries[i], entries[i + 1]}, stored).status());
+  }
+  return absl::OkStatus();
+}
+
+StatusOr<CompressedFile::VerifiedBlock> CompressedFile::VerifyBlock(
+    const std::pair<Block, Block>& bounds, std::string_view stored) const {
+  const auto& [block, next] = bounds;
+  if (const std::optional<BlockHeader> header = ParseBlockHeader(stored, salt_)) {
+    const std::string_view frame = stored.substr(sizeof(BlockHeader), header->stored_bytes);
+    // The header states more content than the table if Truncate() has cut the block.
+    const bool matches_table = header->offset == block.offset && header->base == block.base &&
+                               header->content_bytes >= next.offset - block.offset;
+    if (matches_table && (block.base == kRawBlock || header->stored_crc == Crc32c(frame))) {
+      return VerifiedBlock{frame, header->content_bytes};
+    }
+  }
+  return DataLoss(fmt::format("does not match its checksum at offset {}", block.position));
 }
 
 std::optional<uint32_t> CompressedFile::BlocksOf(uint64_t offset,

@@ -66,6 +66,26 @@ class CompressedFile {
   Status ReadAt(uint64_t offset, size_t length, std::string* out) const;
   void Prefetch(uint64_t offset, size_t length) const;
 
+  // The blocks with the numbers [begin, end), counting from 0.
+  struct BlockRange {
+    uint32_t begin = 0, end = 0;
+    bool empty() const { return begin >= end; }
+  };
+  // Returns the blocks that hold the content from `from` to `to`. REQUIRES: to <= size().
+  BlockRange BlocksBetween(uint64_t from, uint64_t to) const;
+  // Returns true if these `length` bytes are the whole content of one compressed block.
+  bool IsCompressedBlock(uint64_t offset, size_t length) const;
+  // Advances `blocks` to its first compressed block, or empties it if it has none.
+  void SkipRawBlocks(BlockRange* blocks) const;
+  // Reads about 256 KiB of `blocks` as they are stored, and advances `blocks` past them. Verifies
+  // each header and each compressed block against its checksum, and decompresses nothing.
+  // REQUIRES: !blocks->empty().
+  Status ReadStoredBlocks(BlockRange* blocks, std::string* out) const;
+  // The first `count` blocks, followed by EncodeTable(count), are a finished file.
+  // FinishedBytes(count) returns the size of that file.
+  std::string EncodeTable(uint32_t count) const;
+  uint64_t FinishedBytes(uint32_t count) const;
+
   // Returns the size of the content.
   uint64_t size() const;
   // Returns the size of the blocks on disk.
@@ -92,6 +112,15 @@ class CompressedFile {
   std::optional<uint32_t> BlocksOf(uint64_t offset, size_t length, std::vector<Block>* out) const;
   // Returns the entry of block number `number` and the entry after it.
   std::pair<Block, Block> BlockAt(uint32_t number) const;
+  // The parts of a stored block that VerifyBlock() has found intact.
+  struct VerifiedBlock {
+    std::string_view frame;  // The bytes after the header.
+    uint32_t content_bytes = 0;
+  };
+  // Verifies the block at the start of `stored` against its checksums and against its entry in the
+  // block table. `bounds` is as from BlockAt().
+  StatusOr<VerifiedBlock> VerifyBlock(const std::pair<Block, Block>& bounds,
+                                      std::string_view stored) const;
 
   File& file_;
   const uint32_t salt_;

@@ -43,6 +43,8 @@ namespace {
 // is the entry's index followed by a checksum of its data, 8 bytes each.
 constexpr std::string_view kLastEntryKey = "e";
 constexpr size_t kLastEntryBytes = 16;
+// This RocksDB key exists from AdoptSegments() until every record has been checked.
+constexpr std::string_view kUncheckedCopyKey = "c";
 
 // Calls `read`, and retries it for about three times `pause` while it returns DataLoss (a checksum
 // mismatch). A disk or a controller can return wrong bytes for a moment, so one mismatch does not
@@ -73,7 +75,7 @@ class RocksSnapshot : public Snapshot {
   RocksSnapshot& operator=(const RocksSnapshot&) = delete;
   ~RocksSnapshot() override { db_->ReleaseSnapshot(snapshot_); }
   const rocksdb::Snapshot* get() const { return snapshot_; }
-  const ValueLog::Segments* segments() const { return segments_.get(); }
+  const std::shared_ptr<const ValueLog::Segments>& segments() const { return segments_; }
 
  private:
   rocksdb::DB* db_;
@@ -384,16 +386,32 @@ class Rocks : public Backend, public rocksdb::EventListener {
   uint64_t id() const override { return id_; }
   Status CheckFiles(const CheckJob& job) override {
     scrubber_.SetJob(job);
-    // The check takes time in proportion to the uncompressed size of the records.
+    MS_RETURN_IF_ERROR(CheckFilesOnce(job));
+    std::string unused;
+    MS_ASSIGN_OR_RETURN(const bool is_unchecked_copy, Get(nullptr, kUncheckedCopyKey, &unused));
+    if (is_unchecked_copy) {
+      CheckInBackground();
+    }
+    return absl::OkStatus();
+  }
+  Status CheckFilesOnce(const CheckJob& job) {
+    // Records that compress well take little space, but each still has an entry to check.
     if (!job.synchronous &&
         std::max(FilesBytes(), ValueLogBytes()) > options_.synchronous_check_bytes_max) {
-      CheckInBackground();
+      scrubber_.CheckAll(records_end(), job.check);
       return absl::OkStatus();
     }
-    MS_RETURN_IF_ERROR(CheckTables({}));
+    // A member that receives a snapshot may be serving clients from its old store.
+    YieldWhenPreempted pace;
+    const WorkControl yield([&pace](size_t) {
+      pace.EndStep();
+      return absl::OkStatus();
+    });
+    MS_RETURN_IF_ERROR(CheckTables(yield));
     Status checked;
-    for (ValueScan scan{std::string(job.lower), records_end()}; checked.ok() && !scan.done;) {
-      checked = CheckValues(job, &scan, {});
+    ValueScan scan{std::string(job.lower), records_end(), job.check};
+    while (checked.ok() && !scan.done) {
+      checked = CheckValues(job, &scan, yield);
     }
     if (absl::IsDataLoss(checked) && !job.synchronous && job.compaction_pending()) {
       MS_LOG(kWarn, "a value is damaged; checking again after a compaction that may remove it")
@@ -452,7 +470,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     const auto* const pinned = static_cast<const RocksSnapshot*>(snapshot);
     size_t visited = 0;
     const auto read_the_rest = [&] {
-      return value_log_->Read(pinned != nullptr ? pinned->segments() : nullptr,
+      return value_log_->Read(pinned != nullptr ? pinned->segments().get() : nullptr,
                               refs.subspan(visited),
                               [&](size_t, std::string_view record) { visit(visited++, record); });
     };
@@ -469,6 +487,22 @@ class Rocks : public Backend, public rocksdb::EventListener {
     return status;
   }
   Buffer ReadCachedRecord(RecordRef ref) const override { return value_log_->ReadCached(ref); }
+  StatusOr<std::unique_ptr<SegmentCopy>> CopySegments(const Snapshot& snapshot) const override {
+    MS_ASSIGN_OR_RETURN(std::unique_ptr<SegmentCopy> copy,
+                        value_log_->Copy(static_cast<const RocksSnapshot&>(snapshot).segments()));
+    if (copy != nullptr) {
+      copy->on_sent = [this] { CheckInBackground(); };
+    }
+    return copy;
+  }
+  Status AdoptSegments(const ValueLogIdentity& identity, Index applied) override {
+    // Before the first write, neither the "records" thread nor a flush uses the value log.
+    MS_CHECK(!auto_compaction_enabled_);
+    MS_RETURN_IF_ERROR(value_log_->Adopt(identity, applied));
+    id_ = identity.store_id;
+    records_end_ = identity.end;
+    return PutLocalEntry(kUncheckedCopyKey, "");
+  }
   Status failure() const override { return faults_.first(); }
   Status read_error() const override { return scrubber_.read_error(); }
   uint64_t FilesBytes() const override {
@@ -526,7 +560,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     write.disableWAL = true;
     return ConvertWrite(db_->Write(write, entries), "write");
   }
-  void CheckInBackground() const { scrubber_.CheckAll(records_end()); }
+  void CheckInBackground() const { scrubber_.CheckAll(records_end(), ValueCheck::kEveryRecord); }
   // Marks all batches up to the RocksDB sequence number `sequence` as flushed. Returns the Raft
   // index up to which the store is now durable.
   Index AdvanceFlushed(rocksdb::SequenceNumber sequence) {
@@ -629,7 +663,18 @@ class Rocks : public Backend, public rocksdb::EventListener {
   Status CheckValues(const CheckJob& job, ValueScan* scan, const WorkControl& control) {
     const RocksSnapshot snapshot(db_.get(), *value_log_);
     RocksIterator entries([] {}, db_.get(), snapshot.get(), scan->next_key, job.upper);
-    return value_log_jobs_->VerifyChunk(job, entries, snapshot.segments(), scan, control);
+    MS_RETURN_IF_ERROR(
+        value_log_jobs_->VerifyChunk(job, entries, *snapshot.segments(), scan, control));
+    if (!scan->done || scan->check != ValueCheck::kEveryRecord) {
+      return absl::OkStatus();
+    }
+    rocksdb::WriteBatch checked;
+    MS_RETURN_IF_ERROR(Convert(checked.Delete(ToSlice(kUncheckedCopyKey)), "batch"));
+    if (const Status written = WriteEntries(&checked); !written.ok()) {
+      // The check has passed all the same, and the next startup merely repeats it.
+      MS_LOG(kWarn, "failed to record that the store was checked").Error(Message(written));
+    }
+    return absl::OkStatus();
   }
   // Verifies the whole-file checksum of each of RocksDB's live table files.
   Status CheckTables(const WorkControl& control) const {
@@ -694,7 +739,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
   std::chrono::steady_clock::time_point next_write_sample_;
   std::atomic<bool> records_failed_ = false;
   uint64_t id_ = 0;
-  std::optional<ValueLog> value_log_;
+  mutable std::optional<ValueLog> value_log_;  // CopySegments() writes its buffered records.
   std::optional<ValueLogJobs> value_log_jobs_;
   // The end address of the value log. Write() advances it only after the entries that refer to the
   // new records are in RocksDB.

@@ -63,7 +63,7 @@ inline constexpr std::string_view kAppliedPositionKey = "s";
 struct StoredPosition {
   AppliedPosition applied;
   uint64_t records_end = 0;  // End address of the value log after this batch.
-  uint64_t store_id = 0;     // The random ID that the store received at its creation.
+  uint64_t store_id = 0;     // See Backend::id().
 };
 
 // Byte offsets in an encoded StoredPosition. The encoding is a sequence of big-endian 64-bit

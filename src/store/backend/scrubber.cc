@@ -1,5 +1,6 @@
 #include "store/backend/scrubber.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/common/log.h"
@@ -24,11 +25,13 @@ void Scrubber::SetJob(CheckJob job) {
   job_ = std::move(job);
 }
 
-void Scrubber::CheckAll(uint64_t end_address) {
+void Scrubber::CheckAll(uint64_t end_address, ValueCheck check) {
   MutexLock lock(mu_);
   tables_wanted_ = true;
-  if (job_ && !scan_) {
-    scan_ = ValueScan{std::string(job_->lower), end_address};
+  if (job_ && (!scan_ || scan_->check < check)) {
+    scan_ = ValueScan{std::string(job_->lower), end_address, check};
+  } else if (scan_) {
+    scan_->end_address = std::max(scan_->end_address, end_address);
   }
   StartThread();
 }
@@ -147,7 +150,10 @@ Scrubber::Outcome Scrubber::ScanValues(const CheckJob& job,
     MS_LOG(kInfo, "all files of the store match their checksums");
   }
   MutexLock lock(mu_);
-  scan_ = scan.done ? std::nullopt : std::optional(std::move(scan));
+  if (scan_->check == scan.check) {  // Otherwise CheckAll() has replaced the scan meanwhile.
+    scan.end_address = scan_->end_address;
+    scan_ = scan.done ? std::nullopt : std::optional(std::move(scan));
+  }
   return {};
 }
 

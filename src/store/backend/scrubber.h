@@ -1,12 +1,14 @@
 // Scrubber reads a store's files in the background and decides whether they are damaged.
 //
-// It runs after a large store has been opened, and whenever a read has failed. It retries each
-// failed step, so a single bad read never marks a store as damaged. Only repeated checksum
-// mismatches count as damage. Other errors are reported by read_error() for as long as they last.
+// It runs after a large store has been opened, after the value log has been copied from or to
+// another member, and whenever a read has failed. It retries each failed step, so a single bad read
+// never marks a store as damaged. Only repeated checksum mismatches count as damage. Other errors
+// are reported by read_error() for as long as they last.
 //
 // Threads     All methods are thread-safe. The callbacks run on the "scrub" thread, which the first
 //             request starts.
-// Limits      It reads 64 MiB per second, so checking 50 GB takes about a quarter of an hour.
+// Limits      It checks at most 64 MiB of records per second, so 50 GB take at least a quarter of
+//             an hour.
 #pragma once
 
 #include <chrono>
@@ -49,9 +51,9 @@ class Scrubber {
   // Tells the scrubber which backend entries point into the value log, and how to decode them.
   // Until this call, CheckAll() cannot check the value log, and checks only RocksDB's table files.
   void SetJob(CheckJob job);
-  // Requests a check of the table files. Also starts a scan of the records before `end_address`,
-  // unless a scan is already running.
-  void CheckAll(uint64_t end_address);
+  // Requests a check of the table files. Also starts a scan of the records before `end_address`.
+  // If a scan is already running and is at least as thorough, that one is extended instead.
+  void CheckAll(uint64_t end_address, ValueCheck check);
   // Asks the scrubber to reread the value log records `refs` after a read of them has failed. The
   // result shows whether the disk error persists (see read_error()). The retry runs before the
   // scrubber's other work. Does nothing if an earlier retry is still pending.

@@ -10,6 +10,7 @@
 
 #include "base/common/check.h"
 #include "base/common/fault_injection.h"
+#include "base/common/log.h"
 
 namespace mainstay::backend {
 namespace {
@@ -32,6 +33,20 @@ Segments::const_iterator SegmentOf(const Segments& segments, uint64_t address) {
   return std::prev(
       std::upper_bound(segments.begin(), segments.end(), address,
                        [](uint64_t a, const auto& segment) { return a < segment->begin(); }));
+}
+
+bool IsLastInItsSegment(const Segments& segments, std::span<const RecordRef> refs, size_t i) {
+  return i + 1 == refs.size() ||
+         SegmentOf(segments, refs[i].address) != SegmentOf(segments, refs[i + 1].address);
+}
+
+bool AreInOrder(std::span<const RecordRef> refs) {
+  const auto descends = [](const RecordRef& a, const RecordRef& b) { return a.end() > b.address; };
+  return std::ranges::adjacent_find(refs, descends) == refs.end();
+}
+
+Status OutOfOrder() {
+  return DataLoss("store: the addresses of records are out of order");
 }
 
 Status NoRecord(RecordRef ref) {
@@ -357,6 +372,13 @@ Status ValueLog::Open(uint64_t end, Index applied) {
   return dir_.files.SyncDir(dir_.path);
 }
 
+Status ValueLog::Adopt(const ValueLogIdentity& identity, Index applied) {
+  MS_CHECK_EQ(bytes(), uint64_t{0});
+  dir_.store_id = identity.store_id;
+  MS_RETURN_IF_ERROR(Open(identity.end, applied));
+  return covered_paths_.empty() ? absl::OkStatus() : DataLoss("store: copied segments overlap");
+}
+
 Status ValueLog::RemoveObsoleteSegment(const std::string& path) {
   const std::optional<SegmentName> named =
       ValueLogSegment::ParseName(path.substr(path.rfind('/') + 1));
@@ -495,9 +517,8 @@ Status ValueLog::Read(const Segments* pinned,
       unwritten.push_back(FindPending(refs[on_disk - 1]));
     }
   }
-  const auto descends = [](const RecordRef& a, const RecordRef& b) { return a.end() > b.address; };
-  if (std::adjacent_find(refs.begin(), refs.end(), descends) != refs.end()) {
-    return DataLoss("store: the addresses of records are out of order");
+  if (!AreInOrder(refs)) {
+    return OutOfOrder();
   }
   BatchRead read(refs.first(on_disk));
   MS_RETURN_IF_ERROR(read.Plan(pinned != nullptr ? *pinned : *newest));
@@ -532,6 +553,87 @@ Buffer ValueLog::ReadCached(RecordRef ref) const {
   }
   return Buffer::Copy(stored->substr(kRecordHeaderBytes));
 }
+
+// ---- Verifying and copying the stored bytes
+
+std::span<const RecordRef> ValueLog::OnDisk(std::span<const RecordRef> refs) const {
+  MutexLock lock(mu_);
+  const uint64_t written = written_;
+  const auto is_buffered = [written](const RecordRef& ref) { return ref.end() > written; };
+  return {refs.begin(), std::ranges::find_if(refs, is_buffered)};
+}
+
+Status ValueLog::CheckBlocks(const Segments& pinned,
+                             uint64_t from,
+                             std::span<const RecordRef> refs,
+                             const WorkControl& control) const {
+  refs = OnDisk(refs);
+  for (size_t i = 0; i < refs.size(); ++i) {
+    if (IsLastInItsSegment(pinned, refs, i)) {
+      const ValueLogSegment& segment = **SegmentOf(pinned, refs[i].address);
+      MS_RETURN_IF_ERROR(
+          segment.CheckBlocks({std::max(from, segment.begin()), refs[i].end()}, control));
+    }
+  }
+  return absl::OkStatus();
+}
+
+// The checksum of a block proves that the block is as this store, or a copy of this store, wrote
+// it. But a copy of the data directory may have gone on to write other records at the same
+// addresses, and only the checksum in an entry can reveal a file from there. The two files then
+// differ from some point to their ends, so of the records in `refs`, the last one in each segment
+// is read in full.
+Status ValueLog::VerifyRecords(const Segments& pinned, std::span<const RecordRef> refs) const {
+  if (!AreInOrder(refs)) {
+    return OutOfOrder();
+  }
+  const size_t on_disk = OnDisk(refs).size();
+  std::vector<RecordRef> to_read;
+  for (size_t i = 0; i < refs.size(); ++i) {
+    const ValueLogSegment& segment = **SegmentOf(pinned, refs[i].address);
+    const bool has_intact_block =
+        i < on_disk && !segment.suspect() && segment.IsCompressedBlock(refs[i]);
+    if (!has_intact_block || IsLastInItsSegment(pinned, refs.first(on_disk), i)) {
+      to_read.push_back(refs[i]);
+    }
+  }
+  return Read(&pinned, to_read, [](size_t, std::string_view) {});
+}
+
+StatusOr<std::unique_ptr<SegmentCopy>> ValueLog::Copy(std::shared_ptr<const Segments> pinned) {
+  MS_RETURN_IF_ERROR(WriteOut());
+  if (copy_failed_.exchange(false) || pinned->size() > kCopiedSegmentsMax) {
+    return nullptr;
+  }
+  uint64_t written = 0;
+  {
+    MutexLock lock(mu_);
+    written = written_;
+  }
+  auto copy = std::make_unique<SegmentCopy>();
+  copy->identity.store_id = dir_.store_id;
+  for (const std::shared_ptr<ValueLogSegment>& segment : *pinned) {
+    // A segment gets its file with its first record.
+    if (segment->begin() < written) {
+      MS_CHECK_EQ(segment->begin(), copy->identity.end);
+      copy->files.push_back({segment->name(), segment->OpenCopy(&copy->identity.end)});
+    }
+  }
+  copy->verify = [this, pinned = std::move(pinned)](std::span<const RecordRef> refs) {
+    MS_PLANT(kCopyDamagedValue, return absl::OkStatus());
+    return VerifyRecords(*pinned, refs);
+  };
+  copy->on_failure = [this](const Status& why) {
+    MS_LOG(kWarn,
+           "failed to read the value log for a snapshot; the next one will use etcd's format. "
+           "If this repeats, defragment this member")
+        .Error(Message(why));
+    copy_failed_ = true;
+  };
+  return copy;
+}
+
+// ---- Sizes
 
 uint64_t ValueLog::BytesLocked() const {
   uint64_t bytes = 0;

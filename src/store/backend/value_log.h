@@ -45,6 +45,9 @@ class ValueLog {
   // beyond `end`. `applied` is the store's applied index. Returns DataLoss if records are missing,
   // and FailedPrecondition if there is an uncompressed segment.
   Status Open(uint64_t end, Index applied);
+  // Implements Backend::AdoptSegments(). REQUIRES: the value log is empty, and no other thread
+  // uses it.
+  Status Adopt(const ValueLogIdentity& identity, Index applied);
   // Deletes leftover segment files. A crash during garbage collection can leave old segments on
   // disk next to the new segment that replaces them. Open() does not delete the old segments,
   // because the new segment has not been verified at that point.
@@ -66,6 +69,18 @@ class ValueLog {
   // Implements Backend::ReadRecords(). `pinned` is a result of Pin(), or null for the current
   // segments.
   Status Read(const Segments* pinned, std::span<const RecordRef> refs, RecordVisitor visit) const;
+  // Verifies the compressed blocks from the address `from` to the end of `refs`, without
+  // decompressing them. A segment that fails becomes suspect, which VerifyRecords() takes into
+  // account. Returns an error only if `control` cancels the work.
+  Status CheckBlocks(const Segments& pinned,
+                     uint64_t from,
+                     std::span<const RecordRef> refs,
+                     const WorkControl& control) const;
+  // Verifies those of `refs` for which the checksum of a compressed block does not vouch. Returns
+  // the errors of Read(). REQUIRES: all blocks up to the end of `refs` have been verified.
+  Status VerifyRecords(const Segments& pinned, std::span<const RecordRef> refs) const;
+  // Implements Backend::CopySegments(). `pinned` is a result of Pin().
+  StatusOr<std::unique_ptr<SegmentCopy>> Copy(std::shared_ptr<const Segments> pinned);
   // Implements Backend::ReadCachedRecord().
   Buffer ReadCached(RecordRef ref) const;
   // Returns the uncompressed size of all records, including their headers and garbage.
@@ -93,6 +108,8 @@ class ValueLog {
                         const WorkControl& control);
 
  private:
+  // Returns the first part of `refs`, up to the first record that is still buffered in memory.
+  std::span<const RecordRef> OnDisk(std::span<const RecordRef> refs) const;
   uint64_t BytesLocked() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   void BeginSegment() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
   Buffer FindPending(RecordRef ref) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mu_);
@@ -111,12 +128,13 @@ class ValueLog {
   // `free` bytes. Returns Unavailable if space is short and a snapshot would keep the originals.
   Status CheckCopyHelps(Extent addresses, uint64_t live_bytes, uint64_t free) const;
 
-  const ValueLogDir dir_;
+  ValueLogDir dir_;  // Only Adopt() changes it.
   const uint64_t segment_bytes_min_;
   // Paths of the old segment files that garbage collection replaced, but did not delete before a
   // crash. Open() finds them, and RemoveCoveredSegments() deletes them.
   std::vector<std::string> covered_paths_;
-  std::atomic<bool> collecting_ = false;  // True while CollectGarbage() runs.
+  std::atomic<bool> collecting_ = false;   // True while CollectGarbage() runs.
+  std::atomic<bool> copy_failed_ = false;  // True if the next Copy() has to return null.
   struct FailedCopy {
     uint64_t live_bytes, free;
   };

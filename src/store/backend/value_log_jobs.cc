@@ -39,10 +39,11 @@ Status ValueLogJobs::CollectGarbage(const GarbageCollectionJob& job) {
 
 Status ValueLogJobs::VerifyChunk(const CheckJob& job,
                                  Iterator& entries,
-                                 const ValueLog::Segments* segments,
+                                 const ValueLog::Segments& segments,
                                  ValueScan* scan,
                                  const WorkControl& control) {
   std::vector<RecordRef> refs;
+  std::vector<std::pair<std::string, std::string>> to_compare;  // The entries of `refs`, or none.
   size_t bytes = 0;
   for (; entries.Valid() && bytes < kCheckedValueBytes; entries.Next()) {
     const std::optional<RecordRef> ref = job.decode(entries.value());
@@ -50,10 +51,28 @@ Status ValueLogJobs::VerifyChunk(const CheckJob& job,
       return DataLoss("store: an entry has an invalid value log reference");
     }
     refs.push_back(*ref);
+    if (scan->check == ValueCheck::kEveryRecord && job.describes != nullptr) {
+      to_compare.emplace_back(entries.key(), entries.value());
+    }
     bytes += ref->end() - ref->address;
   }
   MS_RETURN_IF_ERROR(entries.status());
-  const Status read = value_log_.Read(segments, refs, [](size_t, std::string_view) {});
+  Status read;
+  if (scan->check == ValueCheck::kEveryRecord) {
+    Status compared;
+    read = value_log_.Read(&segments, refs, [&](size_t i, std::string_view record) {
+      if (!to_compare.empty() &&
+          !job.describes(to_compare[i].first, to_compare[i].second, record)) {
+        compared.Update(
+            DataLoss(fmt::format("store: the record at address {} in {} contradicts its entry",
+                                 refs[i].address, value_log_.dir().path)));
+      }
+    });
+    read.Update(compared);
+  } else {
+    MS_RETURN_IF_ERROR(value_log_.CheckBlocks(segments, scan->checked_address, refs, control));
+    read = value_log_.VerifyRecords(segments, refs);
+  }
   if (absl::IsNotFound(read)) {
     return Annotate(absl::StatusCode::kDataLoss, read, "",
                     fmt::format(" in {}", value_log_.dir().path));
@@ -61,6 +80,7 @@ Status ValueLogJobs::VerifyChunk(const CheckJob& job,
   MS_RETURN_IF_ERROR(read);
   if (entries.Valid() && refs.back().end() < scan->end_address) {
     scan->next_key = entries.key();
+    scan->checked_address = refs.back().end();
     return control.Check(bytes);
   }
   scan->done = true;

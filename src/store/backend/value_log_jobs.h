@@ -23,6 +23,8 @@ struct ValueScan {
   // The value log address at which the scan stops. Records beyond it were written after the scan
   // was requested.
   uint64_t end_address = 0;
+  ValueCheck check = ValueCheck::kStoredBytes;
+  uint64_t checked_address = 0;  // The end of the last record that has been checked.
   bool done = false;
 };
 
@@ -36,13 +38,12 @@ class ValueLogJobs {
   // Flushes the backend and removes the records that no entry refers to any more. Returns the
   // errors of Backend::CollectGarbage(), and ResourceExhausted if the disk is nearly full.
   Status CollectGarbage(const GarbageCollectionJob& job);
-  // Verifies the next chunk of records against the checksums in their entries, and advances `scan`
-  // past them. After the last chunk, deletes the old segments that an interrupted garbage
-  // collection has left behind.
+  // Verifies the records of the next chunk of entries, and advances `scan` past them. After the
+  // last chunk, deletes the old segments that an interrupted garbage collection has left behind.
   // REQUIRES: `entries` covers [scan->next_key, job.upper) of a snapshot that pins `segments`.
   Status VerifyChunk(const CheckJob& job,
                      Iterator& entries,
-                     const ValueLog::Segments* segments,
+                     const ValueLog::Segments& segments,
                      ValueScan* scan,
                      const WorkControl& control);
 

@@ -3,12 +3,14 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <utility>
 
 #include "fmt/format.h"
 
 #include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
+#include "base/common/log.h"
 
 namespace mainstay::backend {
 namespace {
@@ -91,7 +93,7 @@ ValueLogSegment::ValueLogSegment(const ValueLogDir& dir, SegmentName named)
     : dir_(dir), named_(named), path_(dir.path + "/" + NameOf(named)) {}
 
 // Returns a value that is XORed into the checksum of the record at `address`. An intact record at
-// the wrong address, or from another store, therefore fails its checksum.
+// the wrong address, or from an unrelated store, therefore fails its checksum.
 uint32_t ValueLogSegment::Salt(uint64_t address) const {
   return static_cast<uint32_t>((address ^ dir_.store_id) * 0x9E3779B97F4A7C15 >> 32);
 }
@@ -100,6 +102,7 @@ Status ValueLogSegment::Damaged(std::string_view how) const {
   // Drop the file from the page cache, so that a retry reads from the disk. The data on the disk
   // may be intact even though the cached copy is corrupt.
   dir_.files.Evict(path_);
+  suspect_ = true;
   return DataLoss(fmt::format("store: {} {}", path_, how));
 }
 
@@ -132,7 +135,7 @@ Status ValueLogSegment::LoadTable(uint64_t file_bytes, Index applied) {
   MS_RETURN_IF_ERROR(
       ReadExactly(file_bytes - std::min(file_bytes, kTableEndBytes), kTableEndBytes, &table));
   const auto entries = LoadLE<uint64_t>(table.data());
-  const Index flushed(LoadLE<uint64_t>(table.data() + 8));
+  flushed_ = Index(LoadLE<uint64_t>(table.data() + 8));
   if (entries > (file_bytes - kTableEndBytes) / kTableEntryBytes) {
     return Damaged("has no valid table");
   }
@@ -144,15 +147,24 @@ Status ValueLogSegment::LoadTable(uint64_t file_bytes, Index applied) {
     addresses_.push_back(LoadLE<uint64_t>(at));
     offsets_.push_back(offsets_.back() + LoadLE<uint32_t>(at + 8));
   }
-  if (EncodeTable(flushed) != table || offsets_.back() != file_bytes - table_bytes) {
+  if (EncodeTable() != table || offsets_.back() != file_bytes - table_bytes) {
     return Damaged("has a table that does not match its checksum");
   }
-  return flushed <= applied ? absl::OkStatus()
-                            : Damaged(fmt::format("was written at index {}, but the store is at {}",
-                                                  flushed.value(), applied.value()));
+  return flushed_ <= applied
+             ? absl::OkStatus()
+             : Damaged(fmt::format("was written at index {}, but the store is at {}",
+                                   flushed_.value(), applied.value()));
 }
 
-std::string ValueLogSegment::EncodeTable(Index flushed) const {
+Status ValueLogSegment::VerifyTable() const {
+  const std::string expected = EncodeTable();
+  std::string table;
+  MS_RETURN_IF_ERROR(ReadExactly(offsets_.back(), expected.size(), &table));
+  return table == expected ? absl::OkStatus()
+                           : Damaged("has a table that does not match its checksum");
+}
+
+std::string ValueLogSegment::EncodeTable() const {
   std::string out(addresses_.size() * kTableEntryBytes + kTableEndBytes, '\0');
   char* at = out.data();
   for (size_t i = 0; i < addresses_.size(); ++i, at += kTableEntryBytes) {
@@ -160,7 +172,7 @@ std::string ValueLogSegment::EncodeTable(Index flushed) const {
     StoreLE(at + 8, offsets_[i + 1] - offsets_[i]);
   }
   StoreLE<uint64_t>(at, addresses_.size());
-  StoreLE(at + 8, flushed.value());
+  StoreLE(at + 8, flushed_.value());
   StoreLE(at + 16, Crc32c({out.data(), out.size() - 4}) ^ Salt(named_.begin + named_.end));
   return out;
 }
@@ -249,6 +261,7 @@ Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogS
                                        Index flushed,
                                        const WorkControl& control) {
   MS_CHECK(compacted() && file_ == nullptr);
+  flushed_ = flushed;
   addresses_.reserve(live.size());
   offsets_.reserve(live.size() + 1);
   const std::string unfinished = dir_.path + "/" + kUnfinishedName;
@@ -256,7 +269,7 @@ Status ValueLogSegment::WriteCompacted(std::span<const std::shared_ptr<ValueLogS
   Status made = [&] {
     MS_RETURN_IF_ERROR(file_->Truncate(0));
     MS_RETURN_IF_ERROR(Copy(sources, live, control));
-    const std::string table = EncodeTable(flushed);
+    const std::string table = EncodeTable();
     MS_RETURN_IF_ERROR(content_->Append(table, std::array{table.size()}));
     MS_RETURN_IF_ERROR(content_->Finish());
     // Verify the copy, because the source segments are deleted next. Without this check, one faulty
@@ -329,6 +342,83 @@ Status ValueLogSegment::Verify(RecordRef ref, const char* stored) const {
                                       "may be from a copy of the data directory",
                                       offset)
                         : fmt::format("does not match its checksum at offset {}", offset));
+}
+
+Status ValueLogSegment::ReadStoredBlocks(CompressedFile::BlockRange* blocks,
+                                         std::string* out) const {
+  const Status read = content_->ReadStoredBlocks(blocks, out);
+  if (read.ok()) {
+    return read;
+  }
+  suspect_ = true;
+  return absl::IsDataLoss(read) ? Damaged(Message(read))
+                                : Annotate(absl::StatusCode::kInternal, read, "store: ");
+}
+
+Status ValueLogSegment::CheckBlocks(Extent addresses, const WorkControl& control) const {
+  // Garbage collection may have dropped the first address. The check then starts at the beginning.
+  const uint64_t from = OffsetOf({addresses.begin, addresses.begin}).value_or(0);
+  const uint64_t to = OffsetOf({addresses.end, addresses.end}).value_or(0);
+  if (to > content_->size()) {
+    suspect_ = true;
+    return absl::OkStatus();
+  }
+  CompressedFile::BlockRange blocks = content_->BlocksBetween(from, to);
+  std::string stored;
+  for (content_->SkipRawBlocks(&blocks); !blocks.empty() && !suspect();
+       content_->SkipRawBlocks(&blocks)) {
+    if (const Status read = ReadStoredBlocks(&blocks, &stored); !read.ok()) {
+      MS_LOG(kWarn,
+             "a block of the value log is damaged or unreadable; checking if a value needs it")
+          .Error(Message(read));
+    }
+    MS_RETURN_IF_ERROR(control.Check(stored.size()));
+  }
+  return absl::OkStatus();
+}
+
+bool ValueLogSegment::IsCompressedBlock(RecordRef ref) const {
+  const std::optional<uint64_t> offset = OffsetOf({ref.address, ref.end()});
+  return offset && content_->IsCompressedBlock(*offset, ref.end() - ref.address);
+}
+
+class ValueLogSegment::FileCopy : public PiecewiseStream {
+ public:
+  FileCopy(const ValueLogSegment& segment, CompressedFile::BlockRange blocks)
+      : PiecewiseStream(segment.content_->FinishedBytes(blocks.end)),
+        segment_(segment),
+        blocks_(blocks) {}
+
+ private:
+  Status AppendPiece(std::string* out) override {
+    if (!blocks_.empty()) {
+      MS_RETURN_IF_ERROR(segment_.ReadStoredBlocks(&blocks_, &stored_));
+      out->append(stored_);
+      return absl::OkStatus();
+    }
+    // The table of addresses may be in a raw block, which has no checksum of its own. This check
+    // follows the copy, so it finds any lasting damage that the copy has.
+    if (segment_.compacted()) {
+      MS_RETURN_IF_ERROR(segment_.VerifyTable());
+    }
+    // The block table comes from memory, because the active segment has none on disk.
+    out->append(segment_.content_->EncodeTable(blocks_.end));
+    return absl::OkStatus();
+  }
+
+  const ValueLogSegment& segment_;
+  CompressedFile::BlockRange blocks_;  // Those that have yet to be read.
+  std::string stored_;
+};
+
+std::unique_ptr<ByteStream> ValueLogSegment::OpenCopy(uint64_t* end) const {
+  const uint64_t bytes = content_->size();
+  *end = compacted() ? named_.end : begin() + bytes;
+  return std::make_unique<FileCopy>(*this, content_->BlocksBetween(0, bytes));
+}
+
+std::string ValueLogSegment::name() const {
+  return NameOf(named_);
 }
 
 Status ValueLogSegment::VerifyCompacted(const WorkControl& control) const {

@@ -16,6 +16,7 @@
 // Sources     docs/internals/on-disk-format.md describes the file format.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -26,6 +27,7 @@
 #include <vector>
 
 #include "base/common/work_control.h"
+#include "base/env/byte_stream.h"
 #include "base/env/file_system.h"
 #include "store/backend/backend.h"
 #include "store/backend/compressed_file.h"
@@ -42,8 +44,8 @@ struct Extent {
 struct ValueLogDir {
   FileSystem& files;
   std::string path;
-  // The ID of the store. It is mixed into every checksum, so that a segment from another store
-  // fails verification.
+  // The ID of the store. It is mixed into every checksum, so that a segment from an unrelated
+  // store fails verification. Stores that were copied from each other share their ID.
   uint64_t store_id = 0;
   // The smallest record that is compressed. Tests with tiny segments lower it.
   size_t large_record_bytes = kLargePieceBytes;
@@ -121,7 +123,31 @@ class ValueLogSegment {
   // the header and the record as they were read from the file.
   Status Verify(RecordRef ref, const char* stored) const;
 
+  // Verifies the compressed blocks that hold `addresses`, without decompressing them. This includes
+  // the garbage in between, so a failure only makes the segment suspect(). Returns an error only if
+  // `control` cancels the work. REQUIRES: the records in `addresses` have been written.
+  Status CheckBlocks(Extent addresses, const WorkControl& control) const;
+  // Returns true if the record is one compressed block, so that the block's checksum covers it.
+  bool IsCompressedBlock(RecordRef ref) const;
+  // Returns true if any read from this segment has met damage, or if a check of its stored bytes
+  // has failed. The cause may lie in garbage, or may have passed. Only a full read of its live
+  // records can tell, so a suspect segment is always checked in that way.
+  bool suspect() const { return suspect_; }
+  // Returns the file as a stream, for a copy to another member. The stream ends with a block table,
+  // and omits the records that are appended after this call. Sets `*end` to the copy's end address.
+  // A read returns DataLoss if it finds a damaged block. The stream must not outlive the
+  // segment. REQUIRES: the segment has a file.
+  std::unique_ptr<ByteStream> OpenCopy(uint64_t* end) const;
+  // Returns the name of the segment's file, without its directory.
+  std::string name() const;
+
  private:
+  class FileCopy;
+
+  // Like CompressedFile::ReadStoredBlocks(), but a failure makes the segment suspect().
+  Status ReadStoredBlocks(CompressedFile::BlockRange* blocks, std::string* out) const;
+  // Returns an error unless the table of a compacted segment is the same on disk as in memory.
+  Status VerifyTable() const;
   // Reads back all records of a segment that garbage collection has just written. Returns DataLoss
   // if any checksum does not match.
   Status VerifyCompacted(const WorkControl& control) const;
@@ -130,7 +156,7 @@ class ValueLogSegment {
   uint32_t Salt(uint64_t address) const;
   Status Damaged(std::string_view how) const;
   Status LoadTable(uint64_t file_bytes, Index applied);
-  std::string EncodeTable(Index flushed) const;
+  std::string EncodeTable() const;
   Status Copy(std::span<const std::shared_ptr<ValueLogSegment>> sources,
               std::span<const Extent> live,
               const WorkControl& control);
@@ -146,6 +172,8 @@ class ValueLogSegment {
   // 1]).
   std::vector<uint64_t> addresses_;
   std::vector<uint32_t> offsets_{0};
+  Index flushed_;  // Of a compacted segment. See WriteCompacted().
+  mutable std::atomic<bool> suspect_ = false;
 };
 
 }  // namespace mainstay::backend

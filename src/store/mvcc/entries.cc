@@ -1,6 +1,7 @@
 #include "store/mvcc/entries.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "absl/container/fixed_array.h"
@@ -115,6 +116,23 @@ std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value) 
   }
   return backend::RecordRef{entry.version.address, entry.version.bytes, entry.record_crc,
                             UINT32_MAX};
+}
+
+bool RevisionEntryDescribes(std::string_view entry_key,
+                            std::string_view value,
+                            std::string_view record) {
+  const StatusOr<RevisionEntry> entry = DecodeRevisionEntry(entry_key, value);
+  Record fields;
+  if (!entry.ok() || !DecodeRecord(record, &fields) || fields.key != entry->user_key) {
+    return false;
+  }
+  const KeyVersion& v = entry->version;
+  // A tombstone holds only its key, and the placeholder of --bump-revision holds nothing.
+  if (v.tombstone || record.empty()) {
+    return fields.mod_revision == 0;
+  }
+  return std::tuple(fields.mod_revision, fields.create_revision, fields.version,
+                    fields.lease.value()) == std::tuple(v.mod, v.create, v.version, v.lease);
 }
 
 uint32_t AddRecord(backend::WriteBatch& batch,

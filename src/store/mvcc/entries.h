@@ -61,6 +61,11 @@ StatusOr<RevisionEntry> DecodeRevisionEntry(std::string_view entry_key, std::str
 // Returns where a put or delete has its key-value in the value log. `value` is the value of the
 // backend entry that describes the put or delete. Returns nullopt if `value` is malformed.
 std::optional<backend::RecordRef> RecordOfRevisionEntry(std::string_view value);
+// Returns true if the revision entry with this key and value says the same as its `record` about
+// the user key, the revisions, the version and the lease.
+bool RevisionEntryDescribes(std::string_view entry_key,
+                            std::string_view value,
+                            std::string_view record);
 // Returns the part of a stored put or delete that is identical on all members, for the hash with
 // which members compare their state. `value` is the value of the backend entry for that put or
 // delete. The result is the prefix with the key-value's checksum, its length and the user key. It

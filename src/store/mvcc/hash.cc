@@ -194,52 +194,65 @@ StatusOr<RevisionSnapshot> RevisionSnapshot::Open(
   RevisionSnapshot out(*view.published_);
   view = {};
   uint64_t end = 0;
-  MS_RETURN_IF_ERROR(ForEachKept(*out.Scan(kRevisionEntries), *out.filter_,
-                                 [&](std::string_view key, const RevisionEntry& kept) {
-                                   if (kept.version.address - end >= kJumpBytesMin) {
-                                     out.jumps_[end] = RevisionEntryKey(kept.version.revision(),
-                                                                        kept.version.tombstone);
-                                   }
-                                   end = kept.version.ref().end();
-                                   return visit(key, kept.version.bytes);
-                                 }));
+  const std::unique_ptr<backend::Iterator> entries = out.Scan(kRevisionEntries);
+  const auto measure = [&](std::string_view key, const RevisionEntry& kept) {
+    if (kept.version.address - end >= kJumpBytesMin) {
+      out.jumps_[end] = RevisionEntryKey(kept.version.revision(), kept.version.tombstone);
+    }
+    end = kept.version.ref().end();
+    out.entry_bytes_ += entries->value().size();
+    return visit(key, kept.version.bytes);
+  };
+  MS_RETURN_IF_ERROR(ForEachKept(*entries, *out.filter_, measure));
   return out;
+}
+
+StatusOr<bool> RevisionSnapshot::ReadEntries(size_t bytes_min, std::vector<StoredVersion>* out) {
+  if (entries_ == nullptr) {
+    entries_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionEntries);
+  }
+  out->clear();
+  for (size_t bytes = 0; bytes < bytes_min && out->size() < kEntriesPerStep && entries_->Valid();) {
+    MS_ASSIGN_OR_RETURN(const RevisionEntry next,
+                        DecodeRevisionEntry(entries_->key(), entries_->value()));
+    const backend::RecordRef record{next.version.address, next.version.bytes, next.record_crc,
+                                    UINT32_MAX};
+    if (filter_->Keeps(next.version)) {
+      out->push_back(
+          {std::string(entries_->key().substr(1)), std::string(entries_->value()), record});
+      bytes += record.bytes;
+    }
+    if (const auto jump = jumps_.find(record.end()); jump != jumps_.end()) {
+      entries_->Seek(jump->second);
+    } else {
+      entries_->Next();
+    }
+  }
+  MS_RETURN_IF_ERROR(entries_->status());
+  return entries_->Valid();
 }
 
 StatusOr<bool> RevisionSnapshot::Read(
     size_t bytes_min, const std::function<Status(std::string_view, std::string_view)>& visit) {
-  if (entries_ == nullptr) {
-    entries_ = Scan(jumps_.contains(0) ? jumps_[0] : kRevisionEntries);
-  }
+  std::vector<StoredVersion> versions;
   std::vector<backend::RecordRef> refs;
-  std::vector<std::string> keys;
-  for (size_t bytes = 0; bytes < bytes_min && entries_->Valid(); refs.clear()) {
-    while (bytes < bytes_min && refs.size() < kEntriesPerStep && entries_->Valid()) {
-      MS_ASSIGN_OR_RETURN(const RevisionEntry next,
-                          DecodeRevisionEntry(entries_->key(), entries_->value()));
-      if (filter_->Keeps(next.version)) {
-        refs.push_back(next.version.ref());
-        keys.emplace_back(entries_->key().substr(1));
-        bytes += next.version.bytes;
-      }
-      if (const auto jump = jumps_.find(next.version.ref().end()); jump != jumps_.end()) {
-        entries_->Seek(jump->second);
-      } else {
-        entries_->Next();
-      }
+  bool more = true;
+  for (size_t bytes = 0; more && bytes < bytes_min; refs.clear()) {
+    MS_ASSIGN_OR_RETURN(more, ReadEntries(bytes_min - bytes, &versions));
+    for (const StoredVersion& version : versions) {
+      refs.push_back(version.record);
+      bytes += version.record.bytes;
     }
     Status taken;
     MS_RETURN_IF_ERROR(
         backend_->ReadRecords(content_.get(), refs, [&](size_t i, std::string_view record) {
           if (taken.ok()) {
-            taken = visit(keys[i], record);
+            taken = visit(versions[i].key, record);
           }
         }));
     MS_RETURN_IF_ERROR(taken);
-    keys.clear();
   }
-  MS_RETURN_IF_ERROR(entries_->status());
-  return entries_->Valid();
+  return more;
 }
 
 Status ReadView::ForEachRevision(

@@ -326,7 +326,8 @@ StatusOr<std::unique_ptr<Store>> Store::Open(backend::Backend& backend, Options 
     };
     checked = std::async(HelperThreadPolicy(), [&, pending] {
       return backend.CheckFiles({kRevisionEntries, kRevisionEntriesEnd, RecordOfRevisionEntry,
-                                 pending, options.check_files_synchronously});
+                                 pending, options.check_files_synchronously, options.value_check,
+                                 RevisionEntryDescribes});
     });
   }
   const Status loaded = impl->LoadIndex();

@@ -355,6 +355,18 @@ class RevisionSnapshot {
   StatusOr<bool> Read(size_t bytes_min,
                       const std::function<Status(std::string_view, std::string_view)>& visit);
 
+  // A version as the backend stores it.
+  struct StoredVersion {
+    std::string key;            // As in etcd's "key" bucket.
+    std::string entry;          // The value of its revision entry (entries.h).
+    backend::RecordRef record;  // With the whole checksum.
+  };
+  // Like Read(), but replaces `*out` with the next versions, and reads no values. The chunk also
+  // ends after a few thousand versions.
+  StatusOr<bool> ReadEntries(size_t bytes_min, std::vector<StoredVersion>* out);
+  // Returns the total size of StoredVersion::entry for all versions.
+  uint64_t entry_bytes() const { return entry_bytes_; }
+
  private:
   friend class ReadView;
   explicit RevisionSnapshot(const PublishedState& version);
@@ -363,6 +375,7 @@ class RevisionSnapshot {
   const backend::Backend* backend_;
   std::shared_ptr<const backend::Snapshot> content_;
   int64_t revision_;
+  uint64_t entry_bytes_ = 0;
   std::unique_ptr<backend::Iterator> entries_;  // Positioned at the next version for Read().
   // Shortcuts that let Read() seek past long stretches of versions that compaction has deleted.
   // RocksDB keeps a marker for each deleted key, and stepping over millions of markers could make
@@ -462,6 +475,7 @@ class Store {
     Index last_compaction_entry{};
     // If true, Open() verifies all files before it returns, even for a large store.
     bool check_files_synchronously = false;
+    backend::ValueCheck value_check = backend::ValueCheck::kStoredBytes;
   };
   // Opens the store in `backend`, verifies the backend's files and builds the key index. The index
   // is loaded from the index checkpoint if that file is valid, and is otherwise rebuilt by scanning

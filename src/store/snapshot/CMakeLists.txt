@@ -1,3 +1,3 @@
 mainstay_library(snapshot
-  SRCS bolt_reader.cc bolt_writer.cc digest.cc export.cc snapshot_status.cc import.cc entry_stream.cc
+  SRCS bolt_reader.cc bolt_writer.cc digest.cc export.cc snapshot_status.cc import.cc segment_stream.cc
   DEPS common env backend mvcc)

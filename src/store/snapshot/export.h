@@ -1,6 +1,6 @@
 // Exports the store as an etcd snapshot: a bbolt database with the ten buckets of etcd 3.7, which
 // etcd and etcdutl can read. The same content can also be exported in the format that Mainstay
-// members send to each other (entry_stream.h).
+// members send to each other (segment_stream.h).
 //
 // Threads     These functions and the returned streams read from disk, so they run on background
 //             threads. A stream is not thread-safe.
@@ -35,17 +35,18 @@ StatusOr<std::unique_ptr<ByteStream>> OpenSnapshot(mvcc::ReadView view,
                                                    BucketEntries entries,
                                                    const WorkControl& control = {});
 
-// The same snapshot in two formats: bbolt and Mainstay's own streaming format. This is for a sender
-// that does not know yet which format the receiver wants. The two streams share state, so only one
-// of them may be read.
+// The same snapshot in two formats, for a sender that does not know yet which format the receiver
+// accepts. The two streams share state, so only one of them may be read.
 struct SnapshotStreams {
   std::unique_ptr<ByteStream> database;  // The bbolt database.
-  std::unique_ptr<ByteStream> entries;   // Mainstay's member-to-member format (entry_stream.h).
+  std::unique_ptr<ByteStream> segments;  // The segment stream (segment_stream.h), or null.
 };
-// Like OpenSnapshot(), but offers the snapshot both in bbolt format and in Mainstay's own streaming
-// format (entry_stream.h).
+// Like OpenSnapshot(), but also offers a segment stream of `copy`. That stream is null if `copy` is
+// null, or if it holds so much garbage that the database needs less of the receiver's disk.
+// REQUIRES: `copy` comes from the view's backend, and was made while the view existed.
 StatusOr<SnapshotStreams> OpenSnapshotStreams(mvcc::ReadView view,
                                               BucketEntries entries,
+                                              std::unique_ptr<backend::SegmentCopy> copy,
                                               const WorkControl& control);
 
 // Writes the snapshot's bbolt database to a new file at `path`. Does not sync the file.

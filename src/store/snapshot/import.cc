@@ -7,16 +7,18 @@
 
 #include "fmt/format.h"
 
+#include "base/common/check.h"
 #include "base/common/coding.h"
 #include "base/common/crc32c.h"
 #include "base/common/newer_etcd.h"
 #include "base/common/semver.h"
 #include "base/env/spooled_file.h"
+#include "store/backend/value_log_segment.h"
 #include "store/mvcc/entries.h"
 #include "store/mvcc/request.h"
 #include "store/snapshot/bolt_reader.h"
 #include "store/snapshot/buckets.h"
-#include "store/snapshot/entry_stream.h"
+#include "store/snapshot/segment_stream.h"
 
 namespace mainstay::snapshot {
 namespace {
@@ -64,7 +66,26 @@ class Importer {
     } else if (options_.with_membership || (bucket != "members" && bucket != "members_removed")) {
       backend::PutBucketEntry(batch_, bucket, key, value);
     }
-    return batch_.bytes() < options_.batch_bytes ? absl::OkStatus() : Write({});
+    return WriteIfFull();
+  }
+
+  // Imports a version whose record is already in the value log. `key` is as in etcd's "key" bucket.
+  Status ImportRevisionEntry(std::string_view key, std::string_view value) {
+    read_bytes_ += key.size() + value.size();
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntryId id, NextRevision(key));
+    const StatusOr<mvcc::RevisionEntry> entry = mvcc::DecodeRevisionEntry(entry_key_, value);
+    if (!entry.ok() || entry->version.version > kCounterMax) {
+      return Damaged(id, "does not decode");
+    }
+    // Garbage collection and snapshots rely on addresses that ascend with the revisions.
+    const backend::RecordRef record = entry->version.ref();
+    const uint64_t end = to_.records_end();
+    if (record.address < address_ || record.address > end || record.end() > end) {
+      return Damaged(id, "has an invalid address");
+    }
+    address_ = record.end();
+    batch_.Put(entry_key_, value);
+    return WriteIfFull();
   }
 
   StatusOr<Imported> Finish() {
@@ -98,33 +119,39 @@ class Importer {
     }
   }
 
-  Status ImportRecord(std::string_view key, std::string_view record) {
+  static Status Damaged(const mvcc::RevisionEntryId& id, std::string_view how) {
+    return DataLoss(fmt::format("snapshot: the key-value at revision {}/{} {}", id.revision.main,
+                                id.revision.sub, how));
+  }
+
+  // Parses and counts the next key of the bucket "key". Sets entry_key_ to its backend key.
+  StatusOr<mvcc::RevisionEntryId> NextRevision(std::string_view key) {
     entry_key_.assign("r").append(key);
     const auto id = mvcc::ParseRevisionEntryKey(entry_key_);
     if (!id || id->revision.main < 1 || id->revision.main > kCounterMax || id->revision.sub < 0 ||
         id->revision.sub > std::numeric_limits<uint32_t>::max()) {
       return DataLoss("snapshot: a key of the bucket \"key\" is not a valid revision");
     }
-    const auto damaged = [&id](std::string_view how) {
-      return DataLoss(fmt::format("snapshot: the key-value at revision {}/{} {}", id->revision.main,
-                                  id->revision.sub, how));
-    };
-    if (id->revision <= last_) {
-      return damaged("appears twice");
+    if (id->revision <= std::exchange(last_, id->revision)) {
+      return Damaged(*id, "appears twice");
     }
+    ++out_.records;
+    return *id;
+  }
+
+  Status ImportRecord(std::string_view key, std::string_view record) {
+    MS_ASSIGN_OR_RETURN(const mvcc::RevisionEntryId id, NextRevision(key));
     mvcc::Record fields;
     if (!mvcc::DecodeRecord(record, &fields) || fields.version > kCounterMax) {
-      return damaged("does not decode");
+      return Damaged(id, "does not decode");
     }
     // Check that mod_revision matches the revision in the entry's key. etcd stores a tombstone with
     // mod_revision 0. Skip the check for an empty key-value, which is the placeholder that a
     // restore with --bump-revision writes.
-    if (!record.empty() && fields.mod_revision != (id->tombstone ? 0 : id->revision.main)) {
-      return damaged("has the wrong mod_revision");
+    if (!record.empty() && fields.mod_revision != (id.tombstone ? 0 : id.revision.main)) {
+      return Damaged(id, "has the wrong mod_revision");
     }
-    mvcc::AddRecord(batch_, &address_, id->revision, id->tombstone, fields, record);
-    ++out_.records;
-    last_ = id->revision;
+    mvcc::AddRecord(batch_, &address_, id.revision, id.tombstone, fields, record);
     return absl::OkStatus();
   }
 
@@ -176,6 +203,10 @@ class Importer {
     return absl::OkStatus();
   }
 
+  Status WriteIfFull() {
+    return batch_.bytes() < options_.batch_bytes ? absl::OkStatus() : Write({});
+  }
+
   Status Write(backend::AppliedPosition position) {
     MS_RETURN_IF_ERROR(to_.Write(batch_, position));
     batch_.Clear();
@@ -202,22 +233,115 @@ Status RequireEmpty(const backend::Backend& to) {
   return absl::OkStatus();
 }
 
-class EntryStreamImport : public StreamingImport {
+// Writes the segments of a segment stream to their files.
+class SegmentFiles {
  public:
-  EntryStreamImport(backend::Backend& to, ImportOptions options)
-      : options_(std::move(options)),
+  SegmentFiles(FileSystem& files, std::string dir) : files_(files), dir_(std::move(dir)) {}
+
+  // Appends `bytes` to the segment `name`. A new name ends the previous segment.
+  Status Append(std::string_view name, std::string_view bytes) {
+    if (file_ == nullptr || name != name_) {
+      MS_RETURN_IF_ERROR(Begin(name));
+    }
+    if (file_bytes_ + bytes.size() > UINT32_MAX) {
+      return DataLoss("snapshot: a segment is larger than 4 GiB");
+    }
+    MS_RETURN_IF_ERROR(file_->WriteAt(file_bytes_, bytes));
+    file_bytes_ += bytes.size();
+    bytes_ += bytes.size();
+    return bytes_ - synced_bytes_ < kSyncBytes ? absl::OkStatus() : Sync();
+  }
+  // Makes the content of all segments durable.
+  Status Sync() {
+    synced_bytes_ = bytes_;
+    return file_ != nullptr ? file_->DataSync() : absl::OkStatus();
+  }
+  uint64_t bytes() const { return bytes_; }
+
+ private:
+  // A sync of the WAL can have to wait for all unsynced data on its disk, so little may pile up.
+  static constexpr uint64_t kSyncBytes = 4 << 20;
+
+  Status Begin(std::string_view name) {
+    // The name comes from another member, and must not lead to any other file.
+    const std::optional<backend::SegmentName> named = backend::ValueLogSegment::ParseName(name);
+    if (!named || (named->end != 0 && named->end <= named->begin) || name <= name_) {
+      return DataLoss("snapshot: the name of a segment is invalid or out of order");
+    }
+    if (++count_ > backend::kCopiedSegmentsMax) {
+      return DataLoss("snapshot: the value log has too many segments");
+    }
+    MS_RETURN_IF_ERROR(Sync());
+    name_ = name;
+    file_bytes_ = 0;
+    MS_ASSIGN_OR_RETURN(file_, files_.Open(dir_ + "/" + name_, OpenMode::kCreate));
+    return absl::OkStatus();
+  }
+
+  FileSystem& files_;
+  const std::string dir_;
+  std::string name_;
+  std::unique_ptr<File> file_;
+  size_t count_ = 0;
+  uint64_t file_bytes_ = 0;
+  uint64_t bytes_ = 0, synced_bytes_ = 0;  // Of all segments.
+};
+
+class SegmentImport : public StreamingImport {
+ public:
+  SegmentImport(FileSystem& files, std::string dir, backend::Backend& to, ImportOptions options)
+      : to_(to),
+        options_(std::move(options)),
+        segments_(std::in_place, files, std::move(dir)),
         importer_(to, options_),
-        reader_(std::bind_front(&Importer::ImportPair, &importer_), options_.entry_bytes_max) {}
+        reader_(std::bind_front(&SegmentImport::Take, this), options_.entry_bytes_max) {}
   Status Feed(std::string_view bytes) override { return reader_.Feed(bytes); }
   StatusOr<Imported> Finish() override {
     MS_RETURN_IF_ERROR(reader_.Finish());
-    return importer_.Finish();
+    return segments_ ? WrongIdentity() : importer_.Finish();
   }
+  uint64_t loose_bytes() const override { return segments_ ? segments_->bytes() : 0; }
 
  private:
+  static Status WrongIdentity() {
+    return DataLoss("snapshot: the identity of the value log is missing, repeated or malformed");
+  }
+
+  Status Take(FrameKind kind, std::string_view key, std::string_view value) {
+    if (kind == FrameKind::kSegment) {
+      return segments_->Append(key, value);  // The reader allows none after kIdentity.
+    }
+    if (kind == FrameKind::kIdentity) {
+      return Adopt(value);
+    }
+    if (segments_) {
+      return WrongIdentity();
+    }
+    if (kind == FrameKind::kRevision) {
+      return importer_.ImportRevisionEntry(key, value);
+    }
+    const std::string_view bucket = key.substr(0, key.find('\0'));
+    if (bucket == "key" || key.size() <= bucket.size() + 1) {
+      return DataLoss("snapshot: the key of a bucket entry is malformed");
+    }
+    return importer_.ImportPair(bucket, key.substr(bucket.size() + 1), value);
+  }
+
+  Status Adopt(std::string_view identity) {
+    if (!segments_ || identity.size() != kIdentityBytes || LoadBE64(identity.data()) == 0) {
+      return WrongIdentity();
+    }
+    MS_RETURN_IF_ERROR(segments_->Sync());
+    segments_.reset();
+    return to_.AdoptSegments({LoadBE64(identity.data()), LoadBE64(identity.data() + 8)},
+                             options_.position->index);
+  }
+
+  backend::Backend& to_;
   const ImportOptions options_;
+  std::optional<SegmentFiles> segments_;  // Unset once the backend has adopted them.
   Importer importer_;
-  EntryStreamReader reader_;
+  FrameReader reader_;
 };
 
 class SpooledImport : public StreamingImport {
@@ -236,6 +360,7 @@ class SpooledImport : public StreamingImport {
   StatusOr<Imported> Finish() override {
     return ImportSnapshotFile(spool_.files(), spool_.path(), to_, options_);
   }
+  uint64_t loose_bytes() const override { return size_; }
 
  private:
   const SpooledFile spool_;
@@ -247,10 +372,13 @@ class SpooledImport : public StreamingImport {
 
 }  // namespace
 
-StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
-                                                                  ImportOptions options) {
+StatusOr<std::unique_ptr<StreamingImport>> BeginSegmentImport(FileSystem& files,
+                                                              std::string dir,
+                                                              backend::Backend& to,
+                                                              ImportOptions options) {
+  MS_CHECK(options.position && options.bump_revision == 0);
   MS_RETURN_IF_ERROR(RequireEmpty(to));
-  return std::make_unique<EntryStreamImport>(to, std::move(options));
+  return std::make_unique<SegmentImport>(files, std::move(dir), to, std::move(options));
 }
 
 StatusOr<std::unique_ptr<StreamingImport>> BeginSpooledImport(FileSystem& files,

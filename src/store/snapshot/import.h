@@ -51,9 +51,8 @@ struct ImportOptions {
   // revision.
   uint64_t bump_revision = 0;
   size_t batch_bytes = 1 << 20;
-  // Maximum size of one bucket entry (key plus value) in a snapshot that BeginEntryStreamImport()
-  // receives. The limit bounds memory use, because an entry is buffered until it has arrived
-  // completely.
+  // Maximum size of one frame (key plus value) in a snapshot that BeginSegmentImport() receives.
+  // The limit bounds memory use, because a frame is buffered until it has arrived completely.
   uint64_t entry_bytes_max = 32 << 20;
   // Called after each batch with the total number of key and value bytes read so far.
   std::function<void(uint64_t bytes)> progress = nullptr;
@@ -72,7 +71,8 @@ struct Imported {
   uint64_t records = 0;  // Number of key-values written, including tombstones.
   // A CRC-32C that identifies the snapshot's content. It covers the key-values, the compacted
   // revision, leases, alarms, users, roles and the cluster version, but not the member list. A
-  // restore records it, to identify the snapshot that the cluster was restored from.
+  // restore records it, to identify the snapshot that the cluster was restored from. For a segment
+  // stream, it does not cover the key-values.
   uint32_t content_crc = 0;
   // The snapshot's etcd storage version. Empty for a snapshot from etcd before 3.6.
   std::string storage_version;
@@ -92,13 +92,18 @@ class StreamingImport {
   virtual Status Feed(std::string_view bytes) = 0;
   // Completes the import after the last chunk.
   virtual StatusOr<Imported> Finish() = 0;
+  // Returns the size of the files that this import has written, but that the backend does not
+  // count.
+  virtual uint64_t loose_bytes() const = 0;
 };
 // Starts importing a snapshot in the format that Mainstay members send to each other
-// (entry_stream.h). The data is written to the backend `to` as it arrives. The applied Raft index
-// is written last, after the checksum has been verified. A member refuses to start from a store
-// without an applied index, so a partial import is never used.
-StatusOr<std::unique_ptr<StreamingImport>> BeginEntryStreamImport(backend::Backend& to,
-                                                                  ImportOptions options);
+// (segment_stream.h). The segments are written to `dir`, which is the directory of the backend
+// `to`, and then become its value log. The records in them are not verified here, so check the
+// store's files before you use it. REQUIRES: options.position is set, and bump_revision is 0.
+StatusOr<std::unique_ptr<StreamingImport>> BeginSegmentImport(FileSystem& files,
+                                                              std::string dir,
+                                                              backend::Backend& to,
+                                                              ImportOptions options);
 // Starts importing a snapshot in bbolt format. A bbolt database cannot be read sequentially, so the
 // chunks are first collected in a new temporary file at `spool`. Finish() then imports that file.
 // Destroying the returned object deletes the file.

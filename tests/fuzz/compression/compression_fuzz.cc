@@ -1,5 +1,5 @@
 // Fuzzes every format that holds compressed blocks: zstd frames with dictionaries, WAL entries, value
-// log segments, entries and snapshots on peer links, backup frames, and compressed snapshot files.
+// log segments, entries on peer links, backup frames, and compressed snapshot files.
 //
 // The input describes content, which the real encoder compresses, and then the damage to the result.
 // Undamaged data must decode to the content. Damaged data must not crash the decoder. If the format has
@@ -170,22 +170,6 @@ void FuzzPeerEntries(Input& in) {
   decode(in.Edited(stream.ToString()), &received).IgnoreError();
 }
 
-void FuzzPeerSnapshot(Input& in) {
-  transport::PayloadCodec codec;
-  std::vector<Buffer> sent, received;
-  BufferChain stream;
-  for (int blocks = in.Byte() % 4; blocks >= 0; --blocks) {
-    transport::AppendSnapshotBlock(codec, sent.emplace_back(Buffer::Copy(Content(in) + '.')),
-                                   &stream);
-  }
-  MS_CHECK(transport::SnapshotBlockDecoder().Feed(stream.ToString(), &received).ok());
-  MS_CHECK(received == sent);
-  transport::SnapshotBlockDecoder().Feed(in.Edited(stream.ToString()), &received).IgnoreError();
-  for (const Buffer& block : received) {
-    MS_CHECK_LE(block.size(), transport::kSnapshotBlockBytesMax);
-  }
-}
-
 // A directory for the code that needs real files. It is removed when the process exits.
 class ScratchDirectory {
  public:
@@ -275,7 +259,7 @@ void FuzzSnapshotFile(Input& in) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace mainstay::fuzzing;  // NOLINT: the entry point is outside the namespace.
   Input in(data, size);
-  in.Pick({FuzzFrame, FuzzWalEntries, FuzzSegment, FuzzPeerEntries, FuzzPeerSnapshot,
-           FuzzBackupFrame, FuzzSnapshotFile})(in);
+  in.Pick({FuzzFrame, FuzzWalEntries, FuzzSegment, FuzzPeerEntries, FuzzBackupFrame,
+           FuzzSnapshotFile})(in);
   return 0;
 }

@@ -18,7 +18,7 @@ namespace {
 // A snapshot of another member of the same cluster.
 struct DonorSnapshot {
   raft::SnapshotMeta meta;
-  std::string database, entry_stream;
+  std::string database, segments;
 };
 
 std::string ReadAll(ByteStream& stream) {
@@ -52,7 +52,7 @@ DonorSnapshot MakeDonorSnapshot() {
   };
   return {{state.conf_state, state.applied_index, state.applied_term},
           ReadAll(*source().database),
-          ReadAll(*source().entry_stream)};
+          ReadAll(*source().segments)};
 }
 
 }  // namespace
@@ -149,7 +149,7 @@ raft::Message PeerTraffic::RaftMessage(MemberId from, raft::MessageType type) {
   return message;
 }
 
-std::string PeerTraffic::SnapshotBody(MemberId from, bool entry_stream, bool compressed) {
+std::string PeerTraffic::SnapshotBody(MemberId from, bool segments) {
   static const DonorSnapshot donor = MakeDonorSnapshot();
   raft::Message message = RaftMessage(from, raft::MessageType::kSnap);
   message.snapshot = raft::Snapshot{donor.meta};
@@ -157,7 +157,7 @@ std::string PeerTraffic::SnapshotBody(MemberId from, bool entry_stream, bool com
   if (in_.OneIn(8)) {
     message.snapshot->meta.conf_state.voters.back() = Sender();
   }
-  std::string data = entry_stream ? donor.entry_stream : donor.database;
+  std::string data = segments ? donor.segments : donor.database;
   // Most of a bbolt file is unused, so damage only the places that hold something.
   for (int edits = in_.Byte() % 8 - 3; edits > 0; --edits) {
     const size_t at = data.find_first_not_of('\0', in_.Number() % data.size());
@@ -165,12 +165,7 @@ std::string PeerTraffic::SnapshotBody(MemberId from, bool entry_stream, bool com
   }
   BufferChain body;
   transport::AppendFrame(message, &body);
-  if (!compressed) {
-    return body.ToString() + data;
-  }
-  transport::PayloadCodec codec;
-  transport::AppendSnapshotBlock(codec, Buffer::Copy(data), &body);
-  return body.ToString();
+  return body.ToString() + data;
 }
 
 transport::Call PeerTraffic::Call() {
@@ -186,7 +181,7 @@ transport::Call PeerTraffic::Call() {
     case 0:
       return {"GET", in_.Pick({"/members", "/version", "/downgrade/enabled", "/raft/probing",
                                "/mainstay/state-hash", "/mainstay/features", "/mainstay/report",
-                               "/mainstay/history", "/mainstay/snapshot", "/raft", "/leases"})};
+                               "/mainstay/history", "/mainstay/segments", "/raft", "/leases"})};
     case 1:
       return {"GET", in_.Pick<std::string>({"/raft/stream/message/", "/raft/stream/msgapp/"}) +
                          HexId(Sender().value())};
@@ -244,10 +239,10 @@ std::string PeerTraffic::Request() {
     return Http(from, {"POST", "/raft", "", body}, compressed);
   }
   if (route == 4) {
-    const bool entry_stream = in_.OneIn(2);
+    const bool segments = in_.OneIn(2);
     return Http(from,
-                {"POST", entry_stream ? "/mainstay/snapshot" : "/raft/snapshot", "",
-                 SnapshotBody(from, entry_stream, compressed)},
+                {"POST", segments ? "/mainstay/segments" : "/raft/snapshot", "",
+                 SnapshotBody(from, segments)},
                 compressed);
   }
   return Http(from, Call(), compressed);

@@ -45,7 +45,7 @@ class PeerTraffic {
   raft::MessageType RaftMessageType();
   raft::Entry Entry(Term term, Index index);
   Buffer ConfChange();
-  std::string SnapshotBody(MemberId from, bool entry_stream, bool compressed);
+  std::string SnapshotBody(MemberId from, bool segments);
   // Returns a request that is not Raft traffic.
   transport::Call Call();
   std::string Http(MemberId from, const transport::Call& call, bool compressed);

@@ -1,4 +1,4 @@
-// Fuzzes the decoders of peer streams and compressed snapshots, and the HTTP/1 response parser. No
+// Fuzzes the decoders of peer streams and compressed entries, and the HTTP/1 response parser. No
 // input may crash them, and their result must not depend on how the input is split. The first input
 // byte selects the decoder, and the second selects the split point.
 #include <cstddef>
@@ -79,14 +79,6 @@ void FuzzEntryCompression(std::string_view bytes) {
            std::vector{message});
 }
 
-std::pair<std::vector<Buffer>, bool> DecodeBlocks(std::string_view bytes, size_t cut) {
-  SnapshotBlockDecoder decoder;
-  std::vector<Buffer> out;
-  const bool good = decoder.Feed(bytes.substr(0, cut), &out).ok() &&
-                    decoder.Feed(bytes.substr(cut), &out).ok() && decoder.at_boundary();
-  return {out, good};
-}
-
 std::string Parse(std::string_view bytes, size_t cut) {
   net::Http1Parser parser;
   parser.StartResponse("GET");
@@ -121,7 +113,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   }
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 2, size - 2);
   const size_t cut = bytes.size() * data[1] / 256;
-  switch (data[0] % 5) {
+  switch (data[0] % 4) {
     case 0:
       FuzzDecoder(StreamType::kMessage, bytes, cut);
       break;
@@ -130,9 +122,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       break;
     case 2:
       FuzzEntryCompression(bytes);
-      break;
-    case 3:
-      MS_CHECK(DecodeBlocks(bytes, 0) == DecodeBlocks(bytes, cut));
       break;
     default:
       MS_CHECK(Parse(bytes, 0) == Parse(bytes, cut));

@@ -59,7 +59,7 @@ func newRequest(d *dice, m *target, port string, bytesMax int) *request {
 func (r *request) choosePeerCall(d *dice, m *target, bytesMax int) {
 	r.method, r.path, _ = strings.Cut(pick(d, "call", "GET /members", "GET /version", "GET /raft/probing",
 		"GET /raft/stream/message/1", "GET /members/hashkv", "POST /raft", "POST /raft/snapshot", "POST /leases",
-		"POST /mainstay/snapshot", "POST /mainstay/v2/envelopes", "POST /mainstay/store"), " ")
+		"POST /mainstay/segments", "POST /mainstay/v2/envelopes", "POST /mainstay/store"), " ")
 	r.fields = []field{{"x-etcd-cluster-id", fmt.Sprintf("%x", m.clusterID)}, {"x-server-from", "1"},
 		{"x-server-version", "3.7.0"}, {"x-min-cluster-version", "3.0.0"}}
 	if r.method == "POST" {

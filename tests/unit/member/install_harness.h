@@ -62,9 +62,12 @@ class TestNet {
       }
     }
     void SendSnapshot(raft::Message message, transport::SnapshotSource source) override {
-      const bool entry_stream = net_.snapshot_format == transport::SnapshotFormat::kEntryStream;
-      net_.transfers_.push_back({self_, std::move(message),
-                                 std::move(entry_stream ? source.entry_stream : source.database)});
+      const auto format =
+          source.segments != nullptr ? net_.snapshot_format : transport::SnapshotFormat::kDatabase;
+      const bool segments = format == transport::SnapshotFormat::kSegments;
+      net_.formats.push_back(format);
+      net_.transfers_.push_back({self_, std::move(message), format,
+                                 std::move(segments ? source.segments : source.database)});
     }
     void SendCall(MemberId to,
                   transport::Call call,
@@ -101,7 +104,9 @@ class TestNet {
   int snapshots() const { return snapshots_; }
   // While this is true, all snapshot transfers are paused.
   bool pause_snapshots = false;
-  transport::SnapshotFormat snapshot_format = transport::SnapshotFormat::kEntryStream;
+  // The format in which snapshots are sent, if the sender offers it.
+  transport::SnapshotFormat snapshot_format = transport::SnapshotFormat::kSegments;
+  std::vector<transport::SnapshotFormat> formats;  // Those of all transfers so far.
   // Called at the start of each snapshot transfer.
   std::function<void(MemberId to)> on_snapshot;
   // Called with each chunk of a snapshot. The callback may modify the chunk.
@@ -195,6 +200,7 @@ class TestNet {
   struct Transfer {
     MemberId from;
     raft::Message message;
+    transport::SnapshotFormat format;
     std::unique_ptr<ByteStream> source;
     std::unique_ptr<transport::SnapshotSink> sink = nullptr;
     // The result of the last call to `sink`: true for success, false for failure, and nullopt while
@@ -218,7 +224,7 @@ class TestNet {
         on_snapshot(transfer.message.to);
       }
       MS_ASSIGN_OR_RETURN(transfer.sink, links_[transfer.message.to]->host_->OnSnapshot(
-                                             transfer.message, snapshot_format));
+                                             transfer.message, transfer.format));
     }
     std::string chunk;
     MS_RETURN_IF_ERROR(transfer.source->Read(kChunkBytes, &chunk));

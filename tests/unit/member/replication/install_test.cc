@@ -356,13 +356,12 @@ TEST_F(InstallTest, InterruptedTransferLeavesNoFiles) {
   LeaveBehind(lagging);
   net_.on_chunk = [&](std::string*) { net_.pause_snapshots = true; };
   for (const auto snapshot_format :
-       {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
+       {transport::SnapshotFormat::kSegments, transport::SnapshotFormat::kDatabase}) {
     net_.snapshot_format = snapshot_format;
     net_.Heal();
     Pass(seconds(5));
     EXPECT_EQ(Stores(lagging), 2);
-    EXPECT_EQ(Spooled(lagging),
-              snapshot_format == transport::SnapshotFormat::kEntryStream ? 0u : 1u);
+    EXPECT_EQ(Spooled(lagging), snapshot_format == transport::SnapshotFormat::kSegments ? 0u : 1u);
     net_.Cut(Id(lagging));
     net_.pause_snapshots = false;
     Run();
@@ -378,7 +377,9 @@ TEST_F(InstallTest, SnapshotThatWouldFillTheDiskIsRejected) {
   const size_t lagging = Follower();
   net_.Cut(Id(lagging));
   for (int i = 0; i < 17; ++i) {
-    Put(*Leader(), "large" + std::to_string(i), std::string(1 << 20, 'v'));
+    std::string incompressible(1 << 20, '\0');
+    std::ranges::generate(incompressible, [this] { return static_cast<char>(random_.Next64()); });
+    Put(*Leader(), "large" + std::to_string(i), incompressible);
   }
   LeaveBehind(lagging);
   nodes_[lagging]->disk.SetCapacity(12 << 20);
@@ -401,15 +402,15 @@ TEST_F(InstallTest, CorruptSnapshotIsRejectedAndTheNextOneInstalled) {
   StartAll();
   const size_t lagging = Follower();
   for (const auto snapshot_format :
-       {transport::SnapshotFormat::kEntryStream, transport::SnapshotFormat::kDatabase}) {
+       {transport::SnapshotFormat::kSegments, transport::SnapshotFormat::kDatabase}) {
     LeaveBehind(lagging);
     int transfers = 0;
     int chunks = 0;
     net_.snapshot_format = snapshot_format;
     net_.on_snapshot = [&](MemberId) { ++transfers; };
     net_.on_chunk = [&](std::string* chunk) {
-      if (++chunks == 1 && snapshot_format == transport::SnapshotFormat::kEntryStream) {
-        chunk->at(chunk->find("aaaa")) = 'b';  // Only the checksum can detect this change.
+      if (++chunks == 1 && snapshot_format == transport::SnapshotFormat::kSegments) {
+        chunk->at(100) ^= 1;  // This is in the first segment.
       } else if (chunks == 1) {
         chunk->at(16 + 16) ^= 8;  // Corrupt the root page number in both bbolt meta pages.
         chunk->at(4096 + 16 + 16) ^= 8;
@@ -421,6 +422,24 @@ TEST_F(InstallTest, CorruptSnapshotIsRejectedAndTheNextOneInstalled) {
     EXPECT_EQ(Stores(lagging), 1);
     ExpectEqual();
   }
+}
+
+// The leader cannot send this segment as it is, but it has lost no value and must keep serving.
+TEST_F(InstallTest, DamagedGarbageOnTheLeaderMakesItSendEtcdsFormat) {
+  StartAll();
+  const size_t lagging = Follower();
+  LeaveBehind(lagging);
+  const size_t leader = *Leader();
+  ASSERT_EQ(Do(leader, RequestKind::kCompaction, CompactBytes(At(leader).View().revision())).error,
+            Error::kOk);
+  Pass(seconds(1));
+  nodes_[leader]->disk.FlipBit("/data/member/store/0000000000000000.z.rec", 0, 0);
+  net_.Heal();
+  Pass(seconds(40));
+  EXPECT_EQ(net_.formats, (std::vector{transport::SnapshotFormat::kSegments,
+                                       transport::SnapshotFormat::kDatabase}));
+  EXPECT_TRUE(At(leader).store_ok());
+  ExpectEqual();
 }
 
 TEST_F(InstallTest, PowerLossAtEveryStepOfAnInstallation) {

@@ -143,40 +143,5 @@ TEST_F(EntryCompressionTest, RejectsPayloadsThatAreDamagedOrExpandTooMuch) {
   EXPECT_TRUE(rejects({Buffer::Copy(std::string(payload.view()) + "x")}));
 }
 
-TEST(SnapshotBlockTest, BlocksSurviveAnySplit) {
-  const std::vector<Buffer> blocks = {Compressible(1000), Incompressible(100),
-                                      Buffer::Copy(std::string(1, '\0'))};
-  PayloadCodec codec;
-  BufferChain chain;
-  for (const Buffer& block : blocks) {
-    AppendSnapshotBlock(codec, block, &chain);
-  }
-  const std::string wire = chain.ToString();
-  size_t boundaries = 0;
-  for (size_t cut = 0; cut < wire.size(); ++cut) {
-    SnapshotBlockDecoder decoder;
-    std::vector<Buffer> got;
-    ASSERT_TRUE(decoder.Feed(wire.substr(0, cut), &got).ok());
-    boundaries += decoder.at_boundary() ? 1 : 0;
-    ASSERT_TRUE(decoder.Feed(wire.substr(cut), &got).ok());
-    ASSERT_TRUE(got == blocks && decoder.at_boundary());
-  }
-  EXPECT_EQ(boundaries, blocks.size());
-}
-
-TEST(SnapshotBlockTest, RejectsBlocksThatAreEmptyOrTooLarge) {
-  const auto rejects = [](uint64_t length, std::string_view payload) {
-    std::string wire;
-    AppendBE64(&wire, length);
-    std::vector<Buffer> got;
-    return absl::IsDataLoss(SnapshotBlockDecoder().Feed(wire.append(payload), &got));
-  };
-  EXPECT_TRUE(rejects(0, ""));
-  EXPECT_TRUE(rejects(2, std::string_view("\0\1", 2)));
-  EXPECT_TRUE(rejects(2 * kSnapshotBlockBytesMax, ""));
-  const Buffer payload = PayloadCodec().Compress(Compressible(kSnapshotBlockBytesMax + 1));
-  EXPECT_TRUE(rejects(payload.size(), payload.view()));
-}
-
 }  // namespace
 }  // namespace mainstay::transport

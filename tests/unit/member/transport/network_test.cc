@@ -444,7 +444,7 @@ TEST(NetworkTest, ASnapshotOf50MegabytesTakesLittleMemory) {
   a.network->SendSnapshot(message, SnapshotSourceOf(*spooled, 1));
   ASSERT_TRUE(a.host->WaitForEvent(b.id, "not sent", 2));
   ASSERT_TRUE(b.host->WaitForEvent(a.id, "sink closed", 3));
-  EXPECT_EQ(b.host->CountOf(a.id, "rows"), 3u);
+  EXPECT_EQ(b.host->CountOf(a.id, "segments"), 3u);
   EXPECT_EQ(b.host->TakeSnapshots().size(), 1u);
   message.to = MemberId(9);
   a.network->SendSnapshot(message, SnapshotSourceOf(*spooled));
@@ -495,44 +495,6 @@ Message SnapshotMessage(const Node& from, const Node& to) {
   return message;
 }
 
-// Posts a snapshot with the given header lines and data to `to`, and returns the status code.
-std::string PostSnapshot(const Node& from,
-                         const Node& to,
-                         std::string_view headers,
-                         const std::string& data) {
-  BufferChain frame;
-  AppendFrame(SnapshotMessage(from, to), &frame);
-  return RawExchange(to.port(),
-                     fmt::format("POST /mainstay/snapshot HTTP/1.1\r\nHost: x\r\n"
-                                 "X-Server-Version: 3.7.4\r\nX-Etcd-Cluster-ID: abc\r\n"
-                                 "Connection: close\r\n{}Content-Length: {}\r\n\r\n{}{}",
-                                 headers, frame.size() + data.size(), frame.ToString(), data))
-      .substr(9, 3);
-}
-
-std::string ContentOf(const SpooledFile& file) {
-  std::ifstream in(file.path(), std::ios::binary);
-  return {std::istreambuf_iterator<char>(in), std::istreambuf_iterator<char>()};
-}
-
-TEST(NetworkTest, ASnapshotIsDecompressedOnlyIfItsHeaderSaysSo) {
-  Node a(1), b(2);
-  b.network->Start(*b.host, kCluster, b.id, Of({&a, &b}));
-  const std::string plain(5000, 'x');
-  PayloadCodec codec;
-  BufferChain chain;
-  AppendSnapshotBlock(codec, Buffer::Copy(plain), &chain);
-  const std::string block = chain.ToString();
-  constexpr std::string_view kCompressed = "X-Mainstay-Compression: zstd\r\n";
-  EXPECT_EQ(PostSnapshot(a, b, kCompressed, block), "204");
-  EXPECT_EQ(ContentOf(*b.host->TakeSnapshots().at(0).second), plain);
-  EXPECT_EQ(PostSnapshot(a, b, "", block), "204");
-  EXPECT_EQ(ContentOf(*b.host->TakeSnapshots().at(0).second), block);
-  EXPECT_EQ(PostSnapshot(a, b, kCompressed, block + block.substr(0, 20)), "400");
-  EXPECT_EQ(PostSnapshot(a, b, kCompressed, block + std::string(8, 'x')), "400");
-  EXPECT_TRUE(b.host->TakeSnapshots().empty());
-}
-
 // Sends a response without a body on `fd`, and closes it.
 void RespondAndClose(int fd, int status, std::string_view headers = "") {
   const std::string response = fmt::format(
@@ -557,31 +519,39 @@ int AcceptRequest(int listener, std::string_view start, std::string* request) {
   }
 }
 
-TEST(NetworkTest, ASnapshotIsCompressedOnlyForAPeerThatOffersIt) {
+TEST(NetworkTest, SegmentsAreSentOnlyIfBothMembersOfferThem) {
   Node a(1), b(2);
   int port = 0;
   const int listener = ListenOnLoopback(&port);
   b.peer_urls = {fmt::format("http://127.0.0.1:{}", port)};
   a.network->Start(*a.host, kCluster, a.id, Of({&a, &b}));
   const SpooledFile file(PosixFileSystem(), a.dir + "/image");
-  const std::string plain(5000, 'x');
-  std::ofstream(file.path(), std::ios::binary) << plain;
-  for (const bool offers : {false, true}) {
-    a.network->SendSnapshot(SnapshotMessage(a, b), SnapshotSourceOf(file));
-    std::string request;
-    int fd = AcceptRequest(listener, "GET /mainstay/snapshot", &request);
-    RespondAndClose(fd, 204, offers ? "X-Mainstay-Compression: zstd\r\n" : "");
-    fd = AcceptRequest(listener, "POST /mainstay/snapshot", &request);
-    EXPECT_EQ(request.find(kCompressionHeader) != std::string::npos, offers);
-    EXPECT_EQ(request.find("Content-Length") == std::string::npos, offers);
-    const std::string end = offers ? "\r\n0\r\n\r\n" : plain;
-    std::string body;
-    for (char c = 0; !body.ends_with(end) && ::recv(fd, &c, 1, 0) == 1;) {
-      body.push_back(c);
+  const std::string data = "the snapshot's data";
+  std::ofstream(file.path(), std::ios::binary) << data;
+  struct Case {
+    bool has_segments;
+    int query_status;
+    std::string_view request;
+  };
+  int sent = 0;
+  for (const Case& c :
+       {Case{true, 204, "POST /mainstay/segments "}, Case{true, 404, "POST /raft/snapshot "},
+        Case{false, 204, "POST /raft/snapshot "}}) {
+    SnapshotSource source = SnapshotSourceOf(file);
+    if (!c.has_segments) {
+      source.segments = nullptr;
     }
-    EXPECT_TRUE(body.ends_with(end));
-    EXPECT_EQ(body.size() < plain.size(), offers);
+    a.network->SendSnapshot(SnapshotMessage(a, b), std::move(source));
+    std::string request;
+    RespondAndClose(AcceptRequest(listener, "GET /mainstay/segments", &request), c.query_status);
+    const int fd = AcceptRequest(listener, c.request, &request);
+    std::string body;
+    for (char byte = 0; !body.ends_with(data) && ::recv(fd, &byte, 1, 0) == 1;) {
+      body.push_back(byte);
+    }
+    EXPECT_TRUE(body.ends_with(data));
     RespondAndClose(fd, 204);
+    ASSERT_TRUE(a.host->WaitForEvent(b.id, "sent", ++sent));
   }
   ::close(listener);
 }

@@ -52,7 +52,7 @@ class RecordingHost : public Host {
   }
   StatusOr<std::unique_ptr<SnapshotSink>> OnSnapshot(raft::Message message,
                                                      SnapshotFormat format) override {
-    Event(message.from, format == SnapshotFormat::kEntryStream ? "rows" : "database");
+    Event(message.from, format == SnapshotFormat::kSegments ? "segments" : "database");
     return std::make_unique<RecordingSink>(*this, std::move(message));
   }
   // Called when a snapshot has been received completely.

@@ -68,16 +68,20 @@ class RocksBackendTest : public ::testing::Test {
     AppendBE64(&key, ref.address);
     return key;
   }
-  // Writes a record of `bytes` bytes and an entry that refers to it, and sets `last`.
-  Status Put(size_t bytes = 100) {
-    const std::string value(bytes, 'v');
-    const NewRecord record{store->records_end(), Crc32c(value), Buffer::Copy(value)};
-    last = record.ref();
+  static std::string EntryOf(RecordRef ref) {
     std::string entry;
-    AppendBE64(&entry, last.address);
-    AppendBE64(&entry, last.bytes);
+    AppendBE64(&entry, ref.address);
+    AppendBE64(&entry, ref.bytes);
+    return entry;
+  }
+  // Writes a record of `bytes` bytes and an entry that refers to it, and sets `last`.
+  Status Put(size_t bytes = 100, bool wrong_crc = false) {
+    const std::string value(bytes, 'v');
+    const uint32_t crc = Crc32c(value) + (wrong_crc ? 1 : 0);
+    const NewRecord record{store->records_end(), crc, Buffer::Copy(value)};
+    last = record.ref();
     WriteBatch batch;
-    batch.Put(KeyOf(last), entry);
+    batch.Put(KeyOf(last), EntryOf(last));
     batch.AddRecord(record);
     return Write(batch);
   }
@@ -332,6 +336,62 @@ TEST_F(RocksBackendTest, ALargeStoreIsCheckedInTheBackground) {
   ASSERT_EQ(PutAndFlush(), absl::OkStatus());
   const std::string segment = Files(".rec").at(0);
   disk.FlipBit(segment, disk.Content(segment).size() - 1, 0);
+  EXPECT_EQ(CheckFiles(), absl::OkStatus());
+  EXPECT_TRUE(EventuallyDamaged());
+}
+
+TEST_F(RocksBackendTest, TheCheckFindsDamageToEveryByteOfACompressedValue) {
+  ASSERT_EQ(PutAndFlush(5000), absl::OkStatus());
+  const std::string segment = Files(".rec").at(0);
+  const size_t block_bytes = disk.Content(segment).size();
+  ASSERT_EQ(PutAndFlush(), absl::OkStatus());  // The check reads only this record in full.
+  for (size_t at = 0; at < block_bytes; ++at) {
+    ASSERT_EQ(Open(), absl::OkStatus());
+    disk.FlipBit(segment, at, 0);
+    EXPECT_TRUE(absl::IsDataLoss(CheckFiles())) << at;
+    disk.FlipBit(segment, at, 0);
+  }
+}
+
+// The block is intact, but holds another value than its entry says. A memory error during the
+// compression has this effect.
+TEST_F(RocksBackendTest, ASenderFindsAWrongValueThatTheCheckAtStartupMisses) {
+  ASSERT_EQ(Put(5000, /*wrong_crc=*/true), absl::OkStatus());
+  ASSERT_EQ(PutAndFlush(), absl::OkStatus());
+  EXPECT_EQ(CheckFiles(), absl::OkStatus());
+  store->CopySegments(*store->NewSnapshot()).value()->on_sent();
+  EXPECT_TRUE(EventuallyDamaged());
+}
+
+TEST_F(RocksBackendTest, AWrongValueInAnIntactBlockCannotBlockGarbageCollectionUnnoticed) {
+  ASSERT_EQ(Put(5000, /*wrong_crc=*/true), absl::OkStatus());
+  ASSERT_EQ(Put(), absl::OkStatus());
+  ASSERT_EQ(Delete(last), absl::OkStatus());
+  ASSERT_EQ(PutAndFlush(), absl::OkStatus());
+  ASSERT_EQ(CheckFiles(), absl::OkStatus());
+  EXPECT_TRUE(absl::IsDataLoss(CollectAll()));
+  EXPECT_TRUE(EventuallyDamaged());
+}
+
+TEST_F(RocksBackendTest, ARestartDoesNotCancelTheCheckOfACopiedValueLog) {
+  ASSERT_EQ(Put(5000, /*wrong_crc=*/true), absl::OkStatus());
+  const RecordRef wrong = last;
+  ASSERT_EQ(PutAndFlush(), absl::OkStatus());
+  const ValueLogIdentity identity{store->id(), last.end()};
+  const std::string path = Files(".rec").at(0);
+  const std::string segment = disk.Content(path);
+  store.reset();
+  ASSERT_EQ(disk.RemoveTree("/member/store"), absl::OkStatus());
+  ASSERT_EQ(Open(), absl::OkStatus());
+  disk.SetContent(path, segment);
+  ASSERT_EQ(store->AdoptSegments(identity, Index(1)), absl::OkStatus());
+  WriteBatch batch;
+  batch.Put(KeyOf(wrong), EntryOf(wrong));
+  batch.Put(KeyOf(last), EntryOf(last));
+  ASSERT_EQ(Write(batch), absl::OkStatus());
+  ASSERT_EQ(store->Flush(), absl::OkStatus());
+  ASSERT_EQ(Open(), absl::OkStatus());
+  EXPECT_EQ(ReadLast(), absl::OkStatus());
   EXPECT_EQ(CheckFiles(), absl::OkStatus());
   EXPECT_TRUE(EventuallyDamaged());
 }

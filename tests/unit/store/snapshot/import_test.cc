@@ -1,6 +1,6 @@
-// Tests importing a snapshot into a backend, both in etcd's file format and in Mainstay's streaming
-// format. The tests cover what is accepted and which errors are reported. An interrupted import
-// must never be mistaken for a valid store. The expected hashes come from etcdutl 3.7.1.
+// Tests importing a snapshot in etcd's file format into a backend. The tests cover what is accepted
+// and which errors are reported. An interrupted import must never be mistaken for a valid store.
+// The expected hashes come from etcdutl 3.7.1.
 #include "store/snapshot/import.h"
 
 #include <gtest/gtest.h>
@@ -11,7 +11,6 @@
 #include "base/common/newer_etcd.h"
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
-#include "store/snapshot/entry_stream.h"
 #include "store/snapshot/export.h"
 #include "store/snapshot/snapshot_status.h"
 #include "tests/sim/disk.h"
@@ -56,27 +55,6 @@ class ImportTest : public testing::Test {
     to_ = backend::NewMemoryBackend();
     return ImportSnapshotFile(*disk_, kImportPath, *to_, options);
   }
-  std::string AsEntryStream() {
-    std::string out;
-    EntryStreamWriter writer(&out);
-    for (const auto& [name, pairs] : buckets_) {
-      writer.BeginBucket(name);
-      for (const auto& [key, value] : pairs) {
-        writer.Add(key, value);
-      }
-    }
-    const uint64_t bytes = writer.Finish();
-    EXPECT_EQ(bytes, out.size());
-    return out;
-  }
-  Status ImportStream(std::string_view stream, size_t chunk_bytes = 100) {
-    to_ = backend::NewMemoryBackend();
-    const auto importer = BeginEntryStreamImport(*to_, {.batch_bytes = 1}).value();
-    for (size_t at = 0; at < stream.size(); at += chunk_bytes) {
-      MS_RETURN_IF_ERROR(importer->Feed(stream.substr(at, chunk_bytes)));
-    }
-    return importer->Finish().status();
-  }
   std::string ImportError(const ImportOptions& options = {}) {
     const auto imported = Import(options);
     EXPECT_EQ(to_->applied().index, Index(0));
@@ -106,54 +84,6 @@ TEST_F(ImportTest, ExampleSnapshotHasEtcdsHashes) {
            {2, 3305255506u}, {3, 1497393236u}, {4, 718558968u}, {0, 718558968u}}) {
     EXPECT_EQ((*(*store)->View().HashKv(at))->hash, hash) << at;
   }
-}
-
-TEST_F(ImportTest, EntryStreamMayBeSplitAnywhere) {
-  const std::string stream = AsEntryStream();
-  for (size_t chunk_bytes = 1; chunk_bytes <= stream.size(); chunk_bytes += 7) {
-    ASSERT_TRUE(ImportStream(stream, chunk_bytes).ok());
-    EXPECT_EQ(to_->AfterCrash()->applied(), (backend::AppliedPosition{Index(9), Term(2)}));
-    EXPECT_EQ(ReadEntry("members_removed", "2"), "removed");
-    EXPECT_EQ((*mvcc::Store::Open(*to_, {}).value()->View().HashKv(0))->hash, 718558968u);
-  }
-}
-
-TEST_F(ImportTest, DamagedEntryStreamIsRejected) {
-  const std::string stream = AsEntryStream();
-  const auto rejected = [&](const std::string& bytes) {
-    return !ImportStream(bytes).ok() && to_->applied().index == Index(0);
-  };
-  EXPECT_TRUE(rejected(stream + "x"));
-  for (size_t at = 0; at < stream.size(); ++at) {
-    EXPECT_TRUE(rejected(stream.substr(0, at))) << at;
-    for (int bit = 0; bit < 8; ++bit) {
-      std::string damaged = stream;
-      damaged[at] = static_cast<char>(damaged[at] ^ (1 << bit));
-      EXPECT_TRUE(rejected(damaged)) << at;
-    }
-  }
-}
-
-TEST_F(ImportTest, UnorderedOrOversizedEntriesAreRejected) {
-  const auto error_for = [&](std::initializer_list<const char*> keys) {
-    std::string stream;
-    EntryStreamWriter writer(&stream);
-    for (const char* key : keys) {
-      // In Mainstay's streaming snapshot format, an empty key starts a new bucket, and its value is
-      // the bucket's name. So each "" in `keys` starts the bucket "lease".
-      writer.Add(key, "lease");
-    }
-    writer.Finish();
-    return std::string(Message(ImportStream(stream)));
-  };
-  EXPECT_EQ(error_for({"a"}), "snapshot: an entry is out of order");
-  EXPECT_EQ(error_for({"", "a", "a"}), "snapshot: an entry is out of order");
-  EXPECT_EQ(error_for({"", "a", ""}), "snapshot: a bucket is out of order");
-  EXPECT_EQ(Message(ImportStream(*Unhex("0100000000000002"))),
-            "snapshot: an entry has 33554433 bytes, and the limit is 33554432; raise "
-            "--max-request-bytes");
-  EXPECT_EQ(Message(ImportStream(*Unhex("0000000000010000"))),
-            "snapshot: a bucket's name is longer than 255 bytes");
 }
 
 TEST_F(ImportTest, GivenPositionOverridesTheSnapshots) {
