@@ -92,6 +92,17 @@ def check_an_enduring_load_verifies_the_store(bench, binary):
         assert bool(result['lost']) == bool(unexpected), f'only a stray key is a loss: {result}'
 
 
+def check_a_list_is_read_in_pieces_and_pages(bench, binary):
+    # A page has 10,000 keys, and is much larger than one piece.
+    pods = 10_500
+    with bench.start(binary, tls=True) as server:
+        result = run_generator(server, nodes=1, pods=pods, value_scale=0.05, seconds=0, endure=1)
+    assert result['lost'] == 0, f'the list differs from the writes: {result}'
+    assert result['listed'] > pods, f'the list is incomplete: {result}'
+    prefixes = [each['prefix'] for each in result['lists']]
+    assert prefixes.count('/registry/pods/') == 1, f'the reported lists are {prefixes}'
+
+
 def check_reads_return_the_pods(bench, binary):
     with bench.start(binary) as server:
         run_generator(server, nodes=1, pods=50, pod_bytes=8000, updates=300, seconds=0)
@@ -120,6 +131,7 @@ def main():
         check_a_wrong_compare_result_is_reported(bench, binaries / 'mainstay')
         check_a_refused_certificate_is_reported(bench, binaries / 'mainstay')
         check_an_enduring_load_verifies_the_store(bench, binaries / 'mainstay')
+        check_a_list_is_read_in_pieces_and_pages(bench, binaries / 'mainstay')
         check_reads_return_the_pods(bench, binaries / 'mainstay')
 
 

@@ -43,6 +43,29 @@ std::string Frame(std::string_view message) {
 }
 
 constexpr int32_t kWindow = 1 << 28;
+constexpr size_t kTurnBytes = 128 << 10;  // RunOnce() reads about this much from one connection.
+
+// Passes the whole fields that have arrived of the call's only response to `on_message`. The
+// message's prefix stays in `partial`, and holds the number of bytes that are still to be passed.
+void DeliverPiece(Call& call) {
+  if (call.partial.size() < 5) {
+    return;
+  }
+  const uint32_t left = LoadBE32(call.partial.data() + 1);
+  const std::string_view arrived = std::string_view(call.partial).substr(5);
+  size_t whole = 0;
+  for (WireReader reader(arrived); reader.Next();) {
+    if (const std::string_view bytes = reader.bytes(); !bytes.empty()) {
+      whole = static_cast<size_t>(bytes.data() - arrived.data()) + bytes.size();
+    }
+  }
+  whole = arrived.size() == left ? left : whole;
+  if (whole > 0) {
+    call.on_message(arrived.substr(0, whole));
+    call.partial.erase(5, whole);
+    StoreBE32(call.partial.data() + 1, left - static_cast<uint32_t>(whole));
+  }
+}
 
 }  // namespace
 
@@ -81,6 +104,7 @@ class Connection {
 
   int fd() const { return fd_; }
   bool waits_for_flush = true;  // Initially true, because the HTTP/2 settings are unsent.
+  bool waits_for_read = false;
 
   Call& Start(std::string_view path, std::string_view message) {
     auto owned = std::make_unique<Call>();
@@ -118,9 +142,10 @@ class Connection {
     nghttp2_session_resume_data(session_, call.stream);
   }
 
-  void Read() {
+  // Returns true if it has used up its turn, so that more may be left to read.
+  bool Read() {
     char buffer[64 << 10];
-    while (true) {
+    for (size_t total = 0; total < kTurnBytes;) {
       const ssize_t n =
           ssl_ != nullptr ? SslRead(buffer, sizeof buffer) : recv(fd_, buffer, sizeof buffer, 0);
       if (n == 0) {
@@ -128,7 +153,7 @@ class Connection {
       }
       if (n < 0) {
         if (errno == EAGAIN || errno == EINTR) {
-          return;
+          return false;
         }
         Die(std::string("read: ") + std::strerror(errno));
       }
@@ -138,9 +163,11 @@ class Connection {
         Die(std::string("protocol: ") + nghttp2_strerror(static_cast<int>(used)));
       }
       if (ssl_ == nullptr && static_cast<size_t>(n) < sizeof buffer) {
-        return;
+        return false;
       }
+      total += static_cast<size_t>(n);
     }
+    return true;
   }
 
   void Flush() {
@@ -267,6 +294,10 @@ class Connection {
       return 0;
     }
     call->partial.append(reinterpret_cast<const char*>(data), length);
+    if (call->in_pieces) {
+      DeliverPiece(*call);
+      return 0;
+    }
     size_t at = 0;
     while (call->partial.size() - at >= 5) {
       const uint32_t size = LoadBE32(call->partial.data() + at + 1);
@@ -388,16 +419,22 @@ void Client::RunOnce(std::chrono::nanoseconds timeout) {
   }
   epoll_event events[64];
   int n = epoll_wait(epoll_, events, 64, 0);
-  if (n == 0 && WaitUntilReadable(epoll_, timeout)) {
+  if (n == 0 && to_read_.empty() && WaitUntilReadable(epoll_, timeout)) {
     n = epoll_wait(epoll_, events, 64, 0);
   }
   for (int i = 0; i < n; ++i) {
     Connection& connection = *connections_[events[i].data.u32];
-    if ((events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) != 0) {
-      connection.Read();
+    if ((events[i].events & (EPOLLIN | EPOLLHUP | EPOLLERR)) == 0) {
+      connection.Flush();
+    } else if (!std::exchange(connection.waits_for_read, true)) {
+      to_read_.push_back(&connection);
     }
-    connection.Flush();
   }
+  std::erase_if(to_read_, [](Connection* connection) {
+    connection->waits_for_read = connection->Read();
+    connection->Flush();
+    return !connection->waits_for_read;
+  });
 }
 
 }  // namespace mainstay::bench

@@ -40,6 +40,9 @@ struct Call {
   std::string grpc_message;
   // Called with each response message. If it is null, responses are only counted.
   std::function<void(std::string_view)> on_message;
+  // If true, `on_message` gets the one response in pieces as it arrives. Each piece consists of
+  // whole fields. Assembling a response of 150 MB would stall the thread's other calls.
+  bool in_pieces = false;
   std::function<void(Call&)> on_done;
 
   // The HTTP/2 stream ID and the call's index in its connection's list. Only Connection uses them.
@@ -64,6 +67,7 @@ class Client {
   // Sends another message on an open stream.
   void Send(int index, Call& call, std::string_view message);
   // Writes the queued requests, waits up to the timeout for socket events, and handles them.
+  // It reads a bounded amount from each connection, so a large response does not delay the others.
   void RunOnce(std::chrono::nanoseconds timeout);
 
  private:
@@ -73,6 +77,7 @@ class Client {
   int epoll_ = -1;
   std::vector<std::unique_ptr<Connection>> connections_;
   std::vector<Connection*> to_flush_;
+  std::vector<Connection*> to_read_;
   SSL_CTX* tls_ = nullptr;
 };
 

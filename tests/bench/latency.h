@@ -7,6 +7,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <map>
 
 namespace mainstay::bench {
 
@@ -41,6 +42,16 @@ class LatencyHistogram {
       }
     }
     return max_;
+  }
+  // Returns the counts of the buckets that are not empty, by their upper edges in microseconds.
+  std::map<uint64_t, uint64_t> Buckets() const {
+    std::map<uint64_t, uint64_t> counts;
+    for (size_t i = 0; i < buckets_.size(); ++i) {
+      if (buckets_[i] > 0) {
+        counts[UpperEdge(i) < max_ ? UpperEdge(i) : max_] = buckets_[i];
+      }
+    }
+    return counts;
   }
   uint64_t count() const { return count_; }
   uint64_t max() const { return max_; }

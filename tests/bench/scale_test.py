@@ -1,13 +1,14 @@
 """Usage: scale_test.py BIN_DIR
 
-Tests the verdict and the chart of the scale run on invented records.
+Tests the verdicts, the figures and the charts of the scale run on invented records.
 """
 
+import collections
 import dataclasses
 import xml.dom.minidom
 
-from tests.bench.scale import chart, verdict
-from tests.bench.scale.plan import SAMPLE_S, Plan
+from tests.bench.scale import chart, pages, steady, verdict
+from tests.bench.scale.plan import SAMPLE_S, STEADY, Plan
 from tests.harness import TestCase, main
 
 PLAN = Plan(nodes=100_000, size=1, values=0.1, rate=0.1, clock=1.6)
@@ -31,12 +32,16 @@ def good_run():
             'minute': minute,
             'members': [used],
             'threads': {'apply': minute},
-            'load': {'seconds': 60 * minute, 'writes': SAMPLE_S * PLAN.writes_per_second},
+            'load': {
+                'seconds': 60 * minute,
+                'writes': SAMPLE_S * PLAN.writes_per_second,
+                'write_max_us': 9000,
+            },
         }
 
     minutes = [i / 12 for i in range(1, 546)]
     return {
-        'start': [{'plan': dataclasses.asdict(PLAN)}],
+        'conditions': [{'plan': dataclasses.asdict(PLAN)}],
         'end': [{'load_status': 0}],
         'sample': list(map(sample, minutes)),
         'renewal': [{'minute': minute, 'seconds': 0.005, 'error': None} for minute in minutes],
@@ -44,7 +49,9 @@ def good_run():
             {'name': name, 'minute': minute, 'seconds': 30}
             for name, minute in (('election', 5), ('catch-up', 14), ('join', 23), ('backup', 32))
         ],
-        'alone': [{'list': {'Time, ms': 9, 'CPU time, ms': 8}, 'capacity': {'Compaction': 50_000}}],
+        'alone': [
+            {'list': {'Time, ms': 9, 'CPU time, ms': 8}, 'capacity': {'The applier': 50_000}}
+        ],
     }
 
 
@@ -54,6 +61,14 @@ class VerdictTest(TestCase):
         run['renewal'][5 * 12 - 2].update(seconds=3, error='timeout')
         self.assertIn('needs 23,000\nThe run has passed.', verdict.report(run))
         xml.dom.minidom.parseString(chart.draw({'Mainstay': run, 'etcd': run}))
+
+    def test_the_slowest_write_of_the_election_is_published_apart(self):
+        run = good_run()
+        run['renewal'][5 * 12 - 2].update(seconds=3)
+        run['renewal'][20].update(seconds=0.5)
+        figures = verdict.summary(run)['figures']
+        self.assertEqual(figures['The slowest of them, ms'], 500)
+        self.assertEqual(figures['The slowest one during the election, ms'], 3000)
 
     def test_one_bad_record_fails_the_run(self):
         for kind, number, change, reason in (
@@ -76,6 +91,64 @@ class VerdictTest(TestCase):
             for sample in run['sample']:
                 sample['members'][0][field] = growth * sample['minute']
             self.assertIn(reason, verdict.failures(run))
+
+
+def steady_run(size=1):
+    """Returns a minute in which writes take 2 ms, but 40 ms during one list of all pods."""
+
+    def sample(seconds):
+        microseconds = 40_000 if seconds == 20 else 2000
+        load = collections.defaultdict(int, seconds=seconds, writes=100, lists=[])
+        load |= {f'{name}_buckets': [[microseconds, 100]] for name in ('write', 'read', 'event')}
+        load |= {'delay_buckets': [], 'write_p50_us': microseconds, 'write_p99_us': microseconds}
+        if seconds == 20:
+            load['lists'] = [{'prefix': steady.PODS, 'began': 16, 'ended': 19}]
+        used = {'keys': 9, 'memory': 1e6, 'disk': 1e6, 'compacted': 0, 'compactions': 0}
+        return {'minute': seconds / 60, 'members': [used], 'cpu_seconds': seconds, 'load': load}
+
+    plan = Plan(nodes=5000, size=size, values=1, rate=1, clock=1, minutes=1, kind=STEADY)
+    conditions = {'version': '1', 'date': 'today', 'machine': 'this one'}
+    return collections.defaultdict(
+        list,
+        conditions=[conditions | {'plan': dataclasses.asdict(plan)}],
+        sample=list(map(sample, range(5, 70, 5))),
+        end=[{'load_status': 0}],
+    )
+
+
+class SteadyTest(TestCase):
+    def test_the_quantiles_cover_the_right_intervals(self):
+        result = pages.result_of(steady_run())
+        self.assertIsNone(result['failure'])
+        figures = result['figures']
+        self.assertEqual(figures['Minutes measured'], 1)
+        self.assertEqual(figures['Write p50, ms'], 2)
+        self.assertEqual(figures['Write p99, ms'], 40)
+        self.assertEqual(figures['Write p99 without lists and compactions, ms'], 2)
+        self.assertEqual(figures['Write p99 during lists of all pods, ms'], 40)
+        self.assertIsNone(figures['Write p99 during compactions, ms'])
+
+    def test_a_failure_is_published_with_its_time_and_cause(self):
+        timed_out, overrun, unfilled = steady_run(), steady_run(), steady_run()
+        timed_out['sample'][2]['load'].update(retries=3, error='timed out')
+        overrun['sample'][-1]['load'].update(unfinished=30_000)
+        overrun['end'][0].update(load_status=3)
+        unfilled.update(sample=[], end=[], abort=[{'reason': 'm1 exited'}])
+        for run, sentence in (
+            (timed_out, 'Requests began to fail within 15 s, with the error "timed out".'),
+            (overrun, 'The load generator gave up after 65 s, with 30,000 requests unanswered.'),
+            (unfilled, 'The run ended before the measurement, because m1 exited.'),
+        ):
+            results = {'Mainstay': pages.result_of(steady_run()), 'etcd': pages.result_of(run)}
+            self.assertIn(f'**failed.** {sentence}', pages.block(results))
+            xml.dom.minidom.parseString(steady.draw(results))
+
+    def test_only_runs_with_the_same_factors_share_a_table(self):
+        saved = {'smaller-size': {'etcd': pages.result_of(steady_run(size=0.5))}}
+        for size, servers in (0.5, ['Mainstay', 'etcd']), (0.4, ['Mainstay']):
+            name, results = pages.merge(saved, {'Mainstay': pages.result_of(steady_run(size))})
+            self.assertEqual(name, 'smaller-size')
+            self.assertEqual(list(results), servers)
 
 
 if __name__ == '__main__':

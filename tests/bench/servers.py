@@ -5,6 +5,7 @@ with Bench(directory, bin_dir) as bench, bench.start(binary) as server:
 """
 
 import contextlib
+import fcntl
 import functools
 import http.client
 import json
@@ -40,6 +41,17 @@ def common_options(parser):
 
 def say(text):
     print(text, file=sys.stderr, flush=True)
+
+
+def version_of(binary):
+    output = harness.check_output(binary, '--version')
+    lines = dict(line.split(': ', 1) for line in output.splitlines())
+    return f'commit {lines["Git SHA"]}' if 'Mainstay Version' in lines else lines['etcd Version']
+
+
+def machine():
+    memory = os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE')
+    return f'{len(os.sched_getaffinity(0))} cores, {memory / 2**30:.0f} GiB'
 
 
 def cpu_seconds_of(pid):
@@ -325,7 +337,10 @@ class Server:
     def start_kubeload(self, **options):
         """Like start_load(), but starts kubeload, which sends Kubernetes' load to all members."""
         ports = ','.join(str(member.port) for member in self._leader_first())
-        return self.start_generator('kubeload', {'ports': ports, **options}, stdin=subprocess.PIPE)
+        load = self.start_generator('kubeload', {'ports': ports, **options}, stdin=subprocess.PIPE)
+        # A full pipe would stop the generator while its reader waits for a slow member.
+        fcntl.fcntl(load.stdout, fcntl.F_SETPIPE_SZ, 1 << 20)
+        return load
 
     def load(self, may_fail=False, **options):
         return finish(self.start_load(**options), may_fail)

@@ -11,6 +11,10 @@ class Records:
     def __init__(self, path):
         self.path, self._began = path, None
 
+    def begin(self):
+        """Makes the minutes of later records count from now."""
+        self._began = time.monotonic()
+
     def add(self, kind, **fields):
         """Appends a record, with the minutes since the first one. Any thread may call it."""
         self._began = self._began or time.monotonic()

@@ -6,6 +6,7 @@
 #include <iostream>
 
 #include "fmt/format.h"
+#include "fmt/ranges.h"
 
 #include "base/common/coding.h"
 #include "base/env/this_thread.h"
@@ -150,9 +151,14 @@ void PrintAndPause(const std::string& line) {
 }
 
 std::string LatencyFields(std::string_view name, const LatencyHistogram& latencies) {
-  return fmt::format(R"("{0}s": {1}, "{0}_p50_us": {2}, "{0}_p99_us": {3}, "{0}_max_us": {4})",
+  std::vector<std::string> buckets;
+  for (const auto& [edge, count] : latencies.Buckets()) {
+    buckets.push_back(fmt::format("[{}, {}]", edge, count));
+  }
+  return fmt::format(R"("{0}s": {1}, "{0}_p50_us": {2}, "{0}_p99_us": {3}, "{0}_max_us": {4}, )"
+                     R"("{0}_buckets": [{5}])",
                      name, latencies.count(), latencies.Quantile(0.5), latencies.Quantile(0.99),
-                     latencies.max());
+                     latencies.max(), fmt::join(buckets, ", "));
 }
 
 class Run {
@@ -182,13 +188,26 @@ class Run {
   }
 
  private:
+  double SecondsAt(Clock::time_point time) const {
+    return std::chrono::duration<double>(time - begin_).count();
+  }
+
   std::string Report(const Results& results, uint64_t lost) const {
-    return fmt::format(R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, )"
-                       R"("retries": {}, "compactions": {}, "listed": {}}})",
-                       std::chrono::duration<double>(Clock::now() - begin_).count(), lost,
-                       results.failed, results.wrong, LatencyFields("write", results.writes),
-                       LatencyFields("read", results.reads), LatencyFields("event", results.events),
-                       results.retries, results.compactions, results.listed);
+    std::vector<std::string> lists;
+    for (const FinishedList& list : results.lists) {
+      lists.push_back(fmt::format(R"({{"prefix": "{}", "began": {}, "ended": {}}})",
+                                  Prefix(list.resource), SecondsAt(list.began),
+                                  SecondsAt(list.ended)));
+    }
+    return fmt::format(R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, {}, )"
+                       R"("retries": {}, "error": {:?}, "unfinished": {}, "compactions": {}, )"
+                       R"("listed": {}, "lists": [{}]}})",
+                       SecondsAt(Clock::now()), lost, results.failed, results.wrong,
+                       LatencyFields("write", results.writes), LatencyFields("read", results.reads),
+                       LatencyFields("event", results.events),
+                       LatencyFields("delay", results.delays), results.retries, results.error,
+                       store_.in_flight(), results.compactions, results.listed,
+                       fmt::join(lists, ", "));
   }
 
   // Prints the results since the previous report. Sometimes also compacts to the revision that the
@@ -236,6 +255,10 @@ class Run {
     // Connections overtake each other, but the updates must have the last revisions.
     ForEachEarlierWrite(o_, mix_, write, [&] { await(0); });
     await(0);
+    if (o_.mix.events > 0) {
+      // The last leases of the preload expire within seconds.
+      store_.ReplaceEventLeases(o_.mix.event_ttl);
+    }
     store_.TakeResults();
   }
 

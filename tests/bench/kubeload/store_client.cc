@@ -70,9 +70,12 @@ StoreClient::StoreClient(const std::vector<int>& ports,
     }
     Poll({});
   }
+  ReplaceEventLeases(mix.event_ttl);
+}
+
+void StoreClient::ReplaceEventLeases(int64_t ttl) {
   for (int server = 0; server < api_servers_; ++server) {
-    Grant(server, kEvents, mix.event_ttl,
-          [this, server](int64_t id) { event_leases_[server].id = id; });
+    Grant(server, kEvents, ttl, [this, server](int64_t id) { event_leases_[server] = {.id = id}; });
   }
   while (in_flight() > 0) {
     Poll(std::chrono::seconds(1));
@@ -91,13 +94,13 @@ int StoreClient::ConnectionOf(int api_server, int resource, int member) const {
   return (api_server * kClientsPerApiServer + resource) * members_ + member % members_;
 }
 
-void StoreClient::Invoke(int api_server,
-                         int resource,
-                         std::string_view method,
-                         const Proto& message,
-                         OnResponse on_response,
-                         std::function<void()> on_failure,
-                         std::function<void()> retry) {
+Call& StoreClient::Invoke(int api_server,
+                          int resource,
+                          std::string_view method,
+                          const Proto& message,
+                          OnResponse on_response,
+                          std::function<void()> on_failure,
+                          std::function<void()> retry) {
   if (endures_ && !retry) {
     retry = [=, this] { Invoke(api_server, resource, method, message, on_response, on_failure); };
   }
@@ -110,7 +113,9 @@ void StoreClient::Invoke(int api_server,
                   retry = std::move(retry)](Call& ended) {
     --in_flight_;
     if (endures_ && IsTransient(ended.grpc_status)) {
-      ++results_.retries;
+      if (++results_.retries == 1) {
+        results_.error = ended.grpc_message;
+      }
       retries_.emplace_back(Clock::now() + kRetryPause, retry);
     } else if (ended.grpc_status != 0) {
       Fail(results_.failed, std::string(method) + " failed: " + ended.grpc_message);
@@ -119,6 +124,7 @@ void StoreClient::Invoke(int api_server,
       }
     }
   };
+  return call;
 }
 
 void StoreClient::Grant(int api_server,
@@ -132,6 +138,7 @@ void StoreClient::Grant(int api_server,
 }
 
 void StoreClient::Send(Request request, Clock::time_point due) {
+  results_.delays.Record(Microseconds(Clock::now() - due));
   if (request.type == Request::kGet) {
     Invoke(
         request.api_server, request.resource, kRange,
@@ -265,21 +272,36 @@ void StoreClient::ListPage(const Listing& listing, const std::string& from, int6
   page.Text(field::range::kKey, from)
       .Text(field::range::kRangeEnd, RangeEndOfPrefix(Prefix(listing.resource)));
   page.Int(field::range::kLimit, kListPageKeys).Int(field::range::kRevision, revision);
-  Invoke(listing.api_server, listing.resource, kRange, page, [=, this](std::string_view response) {
-    std::string_view last;
-    for (WireReader reader(response); reader.Next();) {
+  struct Seen {
+    int64_t revision = 0;
+    std::string last_key{};
+    bool more = false;
+  };
+  const auto seen = std::make_shared<Seen>(Seen{revision});
+  const auto on_piece = [this, seen, visit = listing.visit](std::string_view piece) {
+    seen->revision = seen->revision != 0 ? seen->revision : HeaderRevision(piece);
+    for (WireReader reader(piece); reader.Next();) {
       if (reader.field() == field::range_response::kKvs) {
         ++results_.listed;
-        last = reader.bytes();
-        listing.visit(last);
+        seen->last_key = Find(reader.bytes(), field::key_value::kKey).bytes();
+        visit(reader.bytes());
+      } else if (reader.field() == field::range_response::kMore) {
+        seen->more = reader.varint() != 0;
       }
     }
-    if (Find(response, field::range_response::kMore).varint() == 0) {
-      return listing.done();
+  };
+  Call& call = Invoke(listing.api_server, listing.resource, kRange, page, on_piece, nullptr,
+                      [=, this] { ListPage(listing, from, revision); });
+  call.in_pieces = true;
+  call.on_done = [this, listing, seen, account = std::move(call.on_done)](Call& ended) {
+    account(ended);
+    if (ended.grpc_status == 0 && seen->more) {
+      ListPage(listing, seen->last_key + '\0', seen->revision);
+    } else if (ended.grpc_status == 0) {
+      results_.lists.push_back({listing.resource, listing.began, Clock::now()});
+      listing.done();
     }
-    ListPage(listing, std::string(Find(last, field::key_value::kKey).bytes()) + '\0',
-             revision != 0 ? revision : HeaderRevision(response));
-  });
+  };
 }
 
 void StoreClient::Verify() {

@@ -17,14 +17,23 @@
 
 namespace mainstay::bench {
 
+struct FinishedList {
+  Resource resource;
+  Clock::time_point began, ended;
+};
+
 struct Results {
   // Latencies count from the time at which the request was due. A write includes any retry.
   LatencyHistogram writes, reads, events;
+  // How long after it was due the generator took up each request. The latencies include this time.
+  LatencyHistogram delays;
   uint64_t failed = 0;   // The number of requests that ended with an error.
   uint64_t wrong = 0;    // The number of wrong compare results and wrong events.
   uint64_t retries = 0;  // The number of requests that were repeated after an error.
   uint64_t compactions = 0;
   uint64_t listed = 0;  // The number of keys that lists have returned.
+  std::vector<FinishedList> lists;
+  std::string error;  // The message of the first error that led to a retry.
 };
 
 class StoreClient {
@@ -36,6 +45,8 @@ class StoreClient {
               const MixOptions& mix,
               bool endures);
 
+  // Gives each API server a new lease for its next Events, and waits until the leases exist.
+  void ReplaceEventLeases(int64_t ttl);
   // Opens all watches at the current revision, and waits until they exist. No request may be in
   // flight.
   void Watch();
@@ -95,20 +106,21 @@ class StoreClient {
     Resource resource;
     std::function<void(std::string_view)> visit;
     std::function<void()> done;
+    Clock::time_point began = Clock::now();
   };
   using OnResponse = std::function<void(std::string_view)>;
 
   int ConnectionOf(int api_server, int resource, int member) const;
   // Calls `on_response` with the response, or `on_failure`, which may be null, after an error.
   // If the error is one to endure, calls `retry` a little later instead. By default, that sends the
-  // same message again.
-  void Invoke(int api_server,
-              int resource,
-              std::string_view method,
-              const Proto& message,
-              OnResponse on_response,
-              std::function<void()> on_failure = nullptr,
-              std::function<void()> retry = nullptr);
+  // same message again. Returns the call, which has not been sent yet.
+  Call& Invoke(int api_server,
+               int resource,
+               std::string_view method,
+               const Proto& message,
+               OnResponse on_response,
+               std::function<void()> on_failure = nullptr,
+               std::function<void()> retry = nullptr);
   void Grant(int api_server, Resource resource, int64_t ttl, std::function<void(int64_t)> then);
   void ListPage(const Listing& listing, const std::string& from, int64_t revision);
   void Begin(Key& key);

@@ -1,15 +1,15 @@
-"""Replays a very large Kubernetes cluster through faults and maintenance.
+"""Replays a large Kubernetes cluster, by default through faults and maintenance.
 
 See docs/internals/scale-run.md.
 """
 
 import argparse
 import dataclasses
+import os
 import pathlib
 import shutil
 import sys
 import time
-import traceback
 
 from tests.bench.endurance.records import Records
 from tests.bench.endurance.verdict import FEWEST_SAMPLES
@@ -17,42 +17,41 @@ from tests.bench.servers import Bench, say
 from tests.harness import ROOT
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 
-from . import chart, verdict
-from .plan import PROFILES, Plan
+from . import pages, verdict
+from .pages import ETCD, OURS
+from .plan import ALONE, INCIDENTS, PROFILES, STEADY, Plan
 from .run import replay
 
-OURS, ETCD = 'Mainstay', 'etcd'
 QUICK = Plan(nodes=10_000, size=0.1, values=0.1, rate=1, clock=18)
+# The defaults that depend on the kind of run. Sixteen minutes include the third compaction.
+DEFAULTS = {
+    INCIDENTS: {'nodes': 100_000, 'values': 0.02, 'rate': 0.1, 'minutes': 0},
+    STEADY: {'nodes': 5_000, 'values': 1, 'rate': 1, 'minutes': 16},
+    ALONE: {'nodes': 100_000, 'values': 0.02, 'rate': 1, 'minutes': 1},
+}
 TXN_OPERATIONS_MAX = 128
 
 
 def parse_options():
     parser = argparse.ArgumentParser(prog='tools/dev scale', description=__doc__)
-    parser.add_argument(
-        '--nodes',
-        type=int,
-        choices=PROFILES,
-        default=100_000,
-        help='the profile (default: %(default)s)',
-    )
-    for name, default, what in (
-        ('size', 1, 'number of objects'),
-        ('values', 0.02, 'size of the values'),
-        ('rate', 0.1, 'rate of requests'),
-        ('clock', 1, 'speed of expiry, compactions and lists'),
-        ('turnover', 1, 'number of Events that expire and are replaced'),
+    kinds = parser.add_mutually_exclusive_group()
+    for kind, what in (
+        (STEADY, 'run without incidents, by default 5,000 nodes without factors for 16 minutes'),
+        (ALONE, 'time the compaction of --minutes of history (default: 1) on a single member'),
     ):
-        parser.add_argument(
-            f'--{name}',
-            type=float,
-            default=default,
-            help=f'the factor for the {what} (default: %(default)s)',
-        )
+        kinds.add_argument(f'--{kind}', dest='kind', action='store_const', const=kind, help=what)
+    parser.set_defaults(kind=INCIDENTS, size=1, clock=1, turnover=1)
+    parser.add_argument('--nodes', type=int, choices=PROFILES, help='the profile (default: 100000)')
+    for name, what in (
+        ('size', 'number of objects (default: 1)'),
+        ('values', 'size of the values (default: 0.02)'),
+        ('rate', 'rate of requests (default: 0.1, or 1 with --alone)'),
+        ('clock', 'speed of expiry, compactions and lists (default: 1)'),
+        ('turnover', 'number of Events that expire and are replaced (default: 1)'),
+    ):
+        parser.add_argument(f'--{name}', type=float, help=f'the factor for the {what}')
     parser.add_argument(
-        '--minutes',
-        type=float,
-        default=0,
-        help='the duration (default: until the leases have expired)',
+        '--minutes', type=float, help='the duration (default: until the leases have expired)'
     )
     parser.add_argument(
         '--quick',
@@ -64,6 +63,12 @@ def parse_options():
         type=pathlib.Path,
         metavar='BINARY',
         help='afterward, make the same run with this etcd',
+    )
+    parser.add_argument('--only', choices=[OURS, ETCD], help='run and report only this server')
+    parser.add_argument(
+        '--publish',
+        action='store_true',
+        help='write the results into tests/bench/scale/results.json and docs/benchmarks.md',
     )
     parser.add_argument(
         '--bin',
@@ -79,6 +84,11 @@ def parse_options():
         ),
     )
     options = parser.parse_args()
+    for name, default in DEFAULTS[options.kind].items():
+        if getattr(options, name) is None:
+            setattr(options, name, default)
+    if options.only == ETCD and not options.etcd:
+        parser.error('--only etcd needs --etcd BINARY')
     if min(options.size, options.values, options.rate) <= 0 or not 0 < options.turnover <= 1:
         parser.error('the factors must be positive, and --turnover must be at most 1')
     if not 1 <= options.turnover * options.clock / options.rate <= TXN_OPERATIONS_MAX:
@@ -96,12 +106,10 @@ def measure(options, binary, plan, records):
             'change --out, or lower --values'
         )
     say(f'{plan}\nThe logs and the results go to {records.path.parent}.')
+    # A host's OpenSSL settings can select a slower key exchange, and etcd ignores them.
+    os.environ['OPENSSL_CONF'] = os.devnull
     with Bench(options.out, options.bin) as bench:
-        try:
-            replay(bench, binary.resolve(), plan, records)
-        except (AssertionError, OSError, RuntimeError):
-            # The verdict says that the run has not finished, and the chart shows how far it came.
-            traceback.print_exc()
+        replay(bench, binary.resolve(), plan, records)
 
 
 def main():
@@ -121,16 +129,22 @@ def main():
     if options.etcd:
         binaries[ETCD] = options.etcd
     runs = {}
-    for name, binary in binaries.items():
+    for name in [options.only] if options.only else binaries:
         records = Records(options.out / name / 'records.jsonl')
         if not records.path.exists():
-            measure(options, binary, plan, records)
-        if not records.path.exists() or len((run := records.read())['sample']) < FEWEST_SAMPLES:
+            measure(options, binaries[name], plan, records)
+        run = runs[name] = records.read()
+        if run['conditions'][0]['plan']['kind'] != INCIDENTS:
+            print(pages.block({name: pages.result_of(run)}) + '\n', flush=True)
+        elif len(run['sample']) < FEWEST_SAMPLES:
             sys.exit(f'{name} did not carry the load for a minute; lower --size or --rate')
-        runs[name] = run
-        print(f'{name}\n{verdict.report(run)}\n', flush=True)
-        (options.out / 'scale.svg').write_text(chart.draw(runs))
-    sys.exit(1 if verdict.failures(runs[OURS]) else 0)
+        else:
+            print(f'{name}\n{verdict.report(run)}\n', flush=True)
+        if image := pages.draw(runs):
+            (options.out / 'scale.svg').write_text(image)
+    if options.publish:
+        pages.publish(runs)
+    sys.exit(1 if OURS in runs and pages.result_of(runs[OURS])['failure'] else 0)
 
 
 if __name__ == '__main__':

@@ -51,7 +51,7 @@ def draw(runs):
     """Returns an SVG image of `runs`, which maps the names of servers to their runs."""
     figures, parts = {name: _figures(run) for name, run in runs.items()}, []
     for column, (name, run) in enumerate(runs.items()):
-        plan, left = Plan(**run['start'][0]['plan']), LEFT + column * COLUMN
+        plan, left = Plan(**run['conditions'][0]['plan']), LEFT + column * COLUMN
         million_keys = figures[name]['Keys, millions'][0][1]
         factors = plan.factors().split(', ')
         parts += [
@@ -68,7 +68,7 @@ def draw(runs):
             ]
     return image(
         f'Scale run, profile of {plan.nodes:,} nodes',
-        2 * COLUMN,
+        len(runs) * COLUMN,
         TOP + ROW * max(map(len, figures.values())) - 24,
         parts,
     )

@@ -3,7 +3,14 @@
 import dataclasses
 
 # By the number of nodes: the pods, the pods that are replaced each second, and the API servers.
-PROFILES = {10_000: (300_000, 150, 3), 30_000: (600_000, 300, 5), 100_000: (900_000, 500, 5)}
+PROFILES = {
+    5_000: (150_000, 10, 3),
+    10_000: (300_000, 150, 3),
+    30_000: (600_000, 300, 5),
+    100_000: (900_000, 500, 5),
+}
+# The kinds of runs: with faults and maintenance, without them, and one member's compaction.
+INCIDENTS, STEADY, ALONE = 'incidents', 'steady', 'alone'
 EVENT_TTL_S, COMPACTION_S, LIST_S, SAMPLE_S = 3660, 300, 375, 5
 EVENTS_PER_POD, WRITES_PER_POD, WRITES_PER_NODE_SECOND = 5, 20.4, 0.103
 MEAN_WRITE_BYTES = 4200
@@ -27,6 +34,7 @@ class Plan:
     # The share of the Events that expire and are replaced. The leases of the others outlast the
     # run.
     turnover: float = 1
+    kind: str = INCIDENTS
 
     def __post_init__(self):
         self.full_minutes = EVENT_TTL_S / self.clock / TTL_SHARE / 60
@@ -53,6 +61,19 @@ class Plan:
 
     def __str__(self):
         return f'Profile of {self.nodes:,} nodes with {self.factors()}'
+
+    def sentence(self):
+        """Returns the load and its scale factors for a page."""
+        load = (
+            f'It holds the history of {60 * self.minutes * self.writes_per_second:,.0f} writes'
+            if self.kind == ALONE
+            else f'It gets {self.writes_per_second:,.0f} writes a second'
+        )
+        return (
+            f'The store has {self.size * self.nodes:,.0f} nodes, {self.pods:,} pods and '
+            f'{self.events:,} Events. {load}.\nThat is the profile of {self.nodes:,} nodes '
+            f'with these scale factors:\n{self.factors()}.'
+        )
 
     def disk_bytes(self):
         """Returns the space for three members with their history, garbage and WAL, if nothing

@@ -1,6 +1,6 @@
-"""Fills a cluster, takes it through the incidents under load, and records what happens.
+"""Fills a cluster, puts it under load, and records what happens.
 
-All clients use the first member.
+In a run with incidents, all clients use the first member.
 """
 
 import collections
@@ -14,15 +14,16 @@ import pathlib
 import select
 import shutil
 import time
+import traceback
 
 from tests import harness
 from tests.bench.endurance.faults import make_leader
 from tests.bench.endurance.run import sample_member
 from tests.bench.scorecard.candidate import ONE, revision_of
 from tests.bench.scorecard.reads import time_lists
-from tests.bench.servers import Server, say
+from tests.bench.servers import Server, machine, say, version_of
 
-from .plan import MEAN_WRITE_BYTES
+from .plan import ALONE, INCIDENTS, MEAN_WRITE_BYTES, SAMPLE_S, STEADY
 
 METRICS = {
     'keys': 'etcd_debugging_mvcc_keys_total',
@@ -32,8 +33,11 @@ METRICS = {
     'compacted': 'etcd_debugging_mvcc_compact_revision',
     'compactions': 'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count',
 }
+SCHEDULER_LEASE = '/registry/leases/kube-system/kube-scheduler'
 RENEWAL_PAUSE_S, RENEWAL_TIMEOUT_S = 0.05, 10
 OUTAGE_S, CATCH_UP_S = 180, 1800
+# A steady run ends early when requests have failed in this many samples.
+FAILING_SAMPLES_MAX = 6
 
 
 def renew(member, records):
@@ -171,17 +175,11 @@ class Incidents:
 
 
 def measure_alone(server, records):
-    """Measures a list of all pods, a compaction and the applier, each without other requests."""
-    steady, removed = server.members[0], 'etcd_debugging_mvcc_db_compaction_keys_total'
+    """Measures a list of all pods and the applier, each without other requests."""
+    steady, capacity = server.members[0], {}
     make_leader(server, steady)
     server.leader = steady
     listed = time_lists(server, 0, work='paged-list', limit=10_000)
-    began, before = time.monotonic(), steady.metric(removed)
-    status, body = steady.post(
-        'kv/compaction', {'revision': revision_of(steady), 'physical': True}, timeout=CATCH_UP_S
-    )
-    assert status == 200, body
-    capacity = {'Compaction': (steady.metric(removed) - before) / (time.monotonic() - began)}
     before = thread_seconds(server.pid)['apply']
     updates = server.load(
         work='txn', keys=100_000, value_bytes=MEAN_WRITE_BYTES, noise=1, seconds=5
@@ -191,7 +189,73 @@ def measure_alone(server, records):
     records.add('alone', list=listed, capacity=capacity)
 
 
-def _drive(server, plan, records):
+def compact(member, revision):
+    """Compacts, and waits until the versions have been removed."""
+    request = {'revision': revision, 'physical': True}
+    status, body = member.post('kv/compaction', request, timeout=CATCH_UP_S)
+    assert status == 200, f'a compaction failed: {body}'
+
+
+def await_fill(load):
+    assert load.stdout.readline() == 'ready\n', 'the initial objects could not be written'
+
+
+def add_sample(server, plan, records, report, **fields):
+    members = [sample_member(member, METRICS) or {} for member in server.members]
+    records.add('sample', load=report, members=members, **fields)
+    if report['seconds'] % 30 < SAMPLE_S:
+        say(
+            f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: '
+            f'{members[0].get("keys", 0):,.0f} keys, '
+            f'write p99 {report["write_p99_us"] / 1000:,.0f} ms'
+        )
+
+
+def _drive_alone(server, plan, records):
+    member, removed = server.members[0], 'etcd_debugging_mvcc_db_compaction_keys_total'
+    flags = plan.kubeload_flags() | {'history': 60 * plan.minutes, 'seconds': 0}
+    load = server.start_kubeload(**flags)
+    await_fill(load)
+    load.kill()
+    # A real store has been compacted while it grew. The history begins by creating this key.
+    first = member.call('kv/range', {'key': harness.encode(SCHEDULER_LEASE)})['kvs'][0]
+    compact(member, first['create_revision'])
+    server.settle()
+    began, before, cpu_seconds = time.monotonic(), member.metric(removed), server.cpu_seconds()
+    compact(member, revision_of(member))
+    records.add(
+        'compaction',
+        seconds=time.monotonic() - began,
+        cpu_seconds=server.cpu_seconds() - cpu_seconds,
+        versions=member.metric(removed) - before,
+        keys=member.metric(METRICS['keys']),
+    )
+
+
+def _drive_steady(server, plan, records):
+    began, load = time.monotonic(), server.start_kubeload(**plan.kubeload_flags())
+    await_fill(load)
+    say(f'filled in {time.monotonic() - began:.0f} s')
+    # A real store has been compacted while it grew. kubeload first compacts to its last write, so
+    # this stays below that, even if some leases have expired since.
+    compact(server.leader, revision_of(server.leader) - 10)
+    server.bench.sync()
+    server.settle(seconds_max=10)
+    cpu_seconds, failing = server.cpu_seconds(), 0
+    load.stdin.close()
+    records.begin()
+    for report in map(json.loads, load.stdout):
+        add_sample(server, plan, records, report, cpu_seconds=server.cpu_seconds() - cpu_seconds)
+        failing += report['retries'] > 0
+        assert failing < FAILING_SAMPLES_MAX, (
+            f'requests had failed in {failing} intervals of {SAMPLE_S} s'
+        )
+    status = load.wait()
+    assert status in (0, 3), 'the load generator lost a connection or a watch'
+    records.add('end', load_status=status)
+
+
+def _drive_incidents(server, plan, records):
     steady = server.members[0]
     make_leader(server, server.members[1])
     load = server.start_kubeload(ports=steady.port, **plan.kubeload_flags())
@@ -200,33 +264,18 @@ def _drive(server, plan, records):
         # A real store has been compacted while it grew. The last revision is left to kubeload.
         if (revision := revision_of(steady) - 1) > max(0, steady.metric(METRICS['compacted'])):
             steady.call('kv/compaction', {'revision': revision})
-    assert load.stdout.readline() == 'ready\n', 'kubeload could not write the initial objects'
+    await_fill(load)
     load.stdin.close()
-    records.add(
-        'start',
-        plan=dataclasses.asdict(plan),
-        version=harness.check_output(server.binary, '--version'),
-    )
+    records.begin()
     incidents = Incidents(server, plan, records)
     elector = multiprocessing.get_context('fork').Process(target=renew, args=(steady, records))
     elector.start()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         job = pool.submit(incidents.run)
         try:
-            for number, report in enumerate(map(json.loads, load.stdout)):
-                members = [sample_member(member, METRICS) or {} for member in server.members]
-                records.add(
-                    'sample',
-                    load=report,
-                    members=members,
-                    threads=thread_seconds(steady.process.pid),
-                )
-                if number % 6 == 0:
-                    say(
-                        f'minute {report["seconds"] / 60:.1f} of {plan.minutes:.0f}: '
-                        f'{members[0].get("keys", 0):,.0f} keys, '
-                        f'write p99 {report["write_p99_us"] / 1000:,.0f} ms'
-                    )
+            for report in map(json.loads, load.stdout):
+                threads = thread_seconds(steady.process.pid)
+                add_sample(server, plan, records, report, threads=threads)
                 if job.done():
                     job.result()  # Raises the job's exception, if it had one.
             assert elector.is_alive(), 'the leader-election client has ended'
@@ -242,13 +291,29 @@ def _drive(server, plan, records):
 def replay(bench, binary, plan, records):
     """Makes one run, and leaves the logs beside the records.
 
-    Raises if a member exits or does not catch up.
+    If the run cannot go on, for example because a member has exited, the last record says why.
     """
-    with Server(bench, binary, members=3, tls=True) as server:
+    drive = {INCIDENTS: _drive_incidents, STEADY: _drive_steady, ALONE: _drive_alone}[plan.kind]
+    records.add(
+        'conditions',
+        plan=dataclasses.asdict(plan),
+        version=version_of(binary),
+        date=time.strftime('%F'),
+        machine=machine(),
+    )
+    with Server(bench, binary, members=1 if plan.kind == ALONE else 3, tls=True) as server:
         server.cluster.flags = [f'--quota-backend-bytes={round(plan.disk_bytes())}']
         try:
             server.start()
-            _drive(server, plan, records)
+            drive(server, plan, records)
+        except (AssertionError, OSError, RuntimeError) as error:
+            traceback.print_exc()
+            exits = [
+                f'{member.name} had exited with status {member.process.returncode}'
+                for member in server.members
+                if member.process and not member.is_running()
+            ]
+            records.add('abort', reason=' and '.join([str(error).partition('\n')[0], *exits]))
         finally:
             for log in server.dir.glob('*.log'):
                 shutil.copy(log, records.path.parent)

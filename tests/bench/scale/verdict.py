@@ -108,7 +108,7 @@ def failures(run):
     """
     if not run['end']:
         return ['the run has not finished']
-    plan, phases = Plan(**run['start'][0]['plan']), renewals_by_phase(run)
+    plan, phases = Plan(**run['conditions'][0]['plan']), renewals_by_phase(run)
     incidents = {incident['name']: incident for incident in run['incident']}
     renewals = [renewal for name, some in phases.items() if name != 'election' for renewal in some]
     found = {
@@ -138,9 +138,36 @@ def failures(run):
     return [reason for reason, applies in found.items() if applies]
 
 
+def summary(run):
+    """Returns the outcome of a run with incidents, and the figures that the benchmarks show."""
+    phases, samples = renewals_by_phase(run), _samples(run)
+    during_election = phases.pop('election', [])
+    renewals = {each['minute']: each for some in phases.values() for each in some}.values()
+    reasons, peaks = failures(run), series(run)
+    figures = {
+        'Minutes measured': samples[-1]['minute'],
+        'Writes/s': _rate(run),
+        'Leader-election writes outside the election': len(renewals),
+        'Those that failed': sum(bool(renewal['error']) for renewal in renewals),
+        'The slowest of them, ms': 1000 * max(renewal['seconds'] for renewal in renewals),
+        **{f'Their p99 ({name}), ms': 1000 * _p99(some) for name, some in phases.items()},
+        'The slowest one during the election, ms': max(
+            (1000 * renewal['seconds'] for renewal in during_election), default=None
+        ),
+        'The slowest of the other writes, ms': max(
+            sample['load']['write_max_us'] / 1000 for sample in samples
+        ),
+        **{f'{title} (peak)': max(value for _, value in each) for title, each in peaks.items()},
+    }
+    return {
+        'failure': f'The reasons: {"; ".join(reasons)}.' if reasons else None,
+        'figures': figures,
+    }
+
+
 def _costs(run):
     """Yields a line for each figure that was measured without other requests."""
-    plan, used = Plan(**run['start'][0]['plan']), run['sample'][0]['members'][-1]
+    plan, used = Plan(**run['conditions'][0]['plan']), run['sample'][0]['members'][-1]
     bytes_per_key = used['memory'] / used['keys']
     yield f'All memory of a follower at the start: {bytes_per_key:.0f} bytes for each key'
     for alone in run['alone']:
@@ -185,7 +212,7 @@ def report(run):
     busy = ', '.join(f'{name} {share:.0%}' for name, share in shares.items() if share >= 0.01)
     return '\n'.join(
         [
-            str(Plan(**run['start'][0]['plan'])),
+            str(Plan(**run['conditions'][0]['plan'])),
             f'{last["minute"]:.0f} minutes at {_rate(run):,.0f} writes a second',
             '',
             '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |',

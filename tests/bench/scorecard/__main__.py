@@ -16,8 +16,8 @@ import sys
 import time
 import traceback
 
-from tests.bench.servers import Bench, common_options, say
-from tests.harness import ROOT, check_output, golang
+from tests.bench.servers import Bench, common_options, machine, say, version_of
+from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 
 from . import cluster, floods, pages, reads, writes
@@ -70,20 +70,14 @@ def run_trial(trial, candidate, part):
         )
 
 
-def version_of(binary):
-    lines = dict(line.split(': ', 1) for line in check_output(binary, '--version').splitlines())
-    return f'commit {lines["Git SHA"]}' if 'Mainstay Version' in lines else lines['etcd Version']
-
-
 def measure_part(trials, bench, servers, options):
     """Runs each trial on all servers in turn, and returns the part's results.
 
     The order is reversed after each run.
     """
-    memory = os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE')
     part = {
         'date': time.strftime('%F'),
-        'machine': f'{len(os.sched_getaffinity(0))} cores, {memory / 2**30:.0f} GiB',
+        'machine': machine(),
         'runs': options.runs,
         'scale': options.scale,
         'versions': {name: version_of(binary) for name, binary in servers.items()},
