@@ -5,7 +5,7 @@ import statistics
 
 from tests.bench.svg import BLACK, BLUE, GRAY, GRID, ORANGE, PLOT_HEIGHT, axis, image, line, text
 
-from .plan import Plan
+from .plan import SAMPLE_S, Plan
 from .verdict import compactions
 
 PODS = '/registry/pods/'
@@ -144,8 +144,9 @@ def _panel(name, result, latencies):
     for began, ended in result['compactions']:
         yield _band(x(began), x(ended), GREEN)
     for column, color in (1, GRAY), (2, BLUE):
-        points = [(x(point[0]), STRETCH * y(point[column])) for point in result['latency']]
-        yield line(points, color, width=1.5)
+        # A point has the time at which its interval ended.
+        points = [(point[0] - SAMPLE_S / 2, point[column]) for point in result['latency']]
+        yield line([(x(seconds), STRETCH * y(ms)) for seconds, ms in points], color, width=1.5)
     if result['failure']:
         end = x(60 * result['figures'].get('Minutes measured', 0))
         side, offset = ('start', 8) if end < PLOT_WIDTH / 2 else ('end', -8)
