@@ -97,12 +97,12 @@ def steady_run(size=1):
     """Returns a minute in which writes take 2 ms, but 40 ms during one list of all pods."""
 
     def sample(seconds):
-        microseconds = 40_000 if seconds == 20 else 2000
+        microseconds = 40_000 if seconds == 40 else 2000
         load = collections.defaultdict(int, seconds=seconds, writes=100, lists=[])
         load |= {f'{name}_buckets': [[microseconds, 100]] for name in ('write', 'read', 'event')}
         load |= {'delay_buckets': [], 'write_p50_us': microseconds, 'write_p99_us': microseconds}
-        if seconds == 20:
-            load['lists'] = [{'prefix': steady.PODS, 'began': 16, 'ended': 19}]
+        if began := {5: 0.1, 20: 17.9, 40: 35.7, 55: 53.6}.get(seconds):
+            load['lists'] = [{'began': began, 'ended': began + 1}]
         used = {'keys': 9, 'memory': 1e6, 'disk': 1e6, 'compacted': 0, 'compactions': 0}
         return {'minute': seconds / 60, 'members': [used], 'cpu_seconds': seconds, 'load': load}
 
@@ -128,6 +128,14 @@ class SteadyTest(TestCase):
         self.assertEqual(figures['Write p99 during lists of all pods, ms'], 40)
         self.assertIsNone(figures['Write p99 during compactions, ms'])
 
+    def test_a_list_that_never_finishes_lasts_until_the_end(self):
+        run = steady_run()
+        run['sample'][7]['load']['lists'] = []
+        result = pages.result_of(run)
+        self.assertIn((35.7, 60, True), result['lists'])
+        self.assertEqual(result['figures']['Write p99 without lists and compactions, ms'], 2)
+        self.assertIsNone(result['figures']['Median list of all pods, s'])
+
     def test_a_failure_is_published_with_its_time_and_cause(self):
         timed_out, overrun, unfilled = steady_run(), steady_run(), steady_run()
         timed_out['sample'][2]['load'].update(retries=3, error='timed out')
@@ -135,7 +143,7 @@ class SteadyTest(TestCase):
         overrun['end'][0].update(load_status=3)
         unfilled.update(sample=[], end=[], abort=[{'reason': 'm1 exited'}])
         for run, sentence in (
-            (timed_out, 'Requests began to fail within 15 s, with the error "timed out".'),
+            (timed_out, 'Requests first failed in the 5 s before second 15, with the error "timed'),
             (overrun, 'The load generator gave up after 65 s, with 30,000 requests unanswered.'),
             (unfilled, 'The run ended before the measurement, because m1 exited.'),
         ):

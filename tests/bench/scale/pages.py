@@ -6,6 +6,7 @@ has the result of each server for each block.
 
 import json
 import re
+import textwrap
 
 from tests.bench import report
 from tests.harness import ROOT
@@ -54,8 +55,9 @@ def block(results):
         + (f'**failed.** {result["failure"]}' if result['failure'] else 'completed the run.')
         for name, result in results.items()
     ]
+    bullets = [textwrap.fill(outcome, 100, subsequent_indent='    ') for outcome in outcomes]
     return '\n\n'.join(
-        [plan.sentence(), '\n'.join(outcomes), report.table(['Figure', *results], rows)]
+        [plan.sentence(), '\n'.join(bullets), report.table(['Figure', *results], rows)]
     )
 
 

@@ -1,14 +1,16 @@
 """Derives the figures of a steady run from its records, and draws its latency over time."""
 
 import collections
+import math
 import statistics
 
 from tests.bench.svg import BLACK, BLUE, GRAY, GRID, ORANGE, PLOT_HEIGHT, axis, image, line, text
 
-from .plan import SAMPLE_S, Plan
+from .plan import LIST_S, SAMPLE_S, Plan
 from .verdict import compactions
 
-PODS = '/registry/pods/'
+# kubeload lists seven resources in turn, at even intervals. The pods are the third.
+LISTED_RESOURCES, PODS_TURN = 7, 2
 WIDTH, LEFT, PLOT_WIDTH, TOP, ROW, STRETCH = 780, 60, 700, 104, 214, 1.5
 GREEN = '#1a7f37'
 
@@ -31,11 +33,13 @@ def failure(run):
     found = []
     if failing := [report for report in reports if report['retries']]:
         found.append(
-            f'Requests began to fail within {failing[0]["seconds"]:.0f} s, '
+            f'Requests first failed in the {SAMPLE_S} s before second {failing[0]["seconds"]:.0f}, '
             f'with the error "{failing[0]["error"]}".'
         )
-    if any(report['failed'] or report['wrong'] for report in reports):
-        found.append('A response was wrong, or had an error that no retry can cure.')
+    if refused := sum(report['failed'] for report in reports):
+        found.append(f'{refused:,} requests got an error that the load generator does not retry.')
+    if any(report['wrong'] for report in reports):
+        found.append('A response or an event was wrong.')
     when = f'after {reports[-1]["seconds"]:.0f} s' if reports else 'before the measurement'
     if run['abort']:
         found.append(f'The run ended {when}, because {run["abort"][0]["reason"]}.')
@@ -47,6 +51,21 @@ def failure(run):
             'unanswered.'
         )
     return ' '.join(found) or None
+
+
+def _lists(plan, reports):
+    """Returns when each list began and ended, and whether it was of the pods.
+
+    A list that has not finished ends with the last report.
+    """
+    step, end = LIST_S / plan.clock / plan.api_servers / LISTED_RESOURCES, reports[-1]['seconds']
+    ended = {
+        round(each['began'] / step): each['ended'] for report in reports for each in report['lists']
+    }
+    return [
+        (round(turn * step, 1), round(ended.get(turn, end), 1), turn % LISTED_RESOURCES == PODS_TURN)
+        for turn in range(math.ceil(end / step))
+    ]
 
 
 def _figures(samples, lists, compacting):
@@ -64,6 +83,7 @@ def _figures(samples, lists, compacting):
         return quantile_ms(some, 'write', 0.99)
 
     pod_lists = [(began, ended) for began, ended, of_pods in lists if of_pods]
+    finished = [ended - began for began, ended in pod_lists if ended < round(starts[-1], 1)]
     calm = overlapping([each[:2] for each in lists] + compacting, wanted=False)
     used = [member for sample in samples for member in sample['members'] if member]
     cpu_seconds = samples[-1]['cpu_seconds']
@@ -81,9 +101,7 @@ def _figures(samples, lists, compacting):
         'Read p99, ms': quantile_ms(reports, 'read', 0.99),
         'Watch p99, ms': quantile_ms(reports, 'event', 0.99),
         "The load generator's own delay, p99, ms": quantile_ms(reports, 'delay', 0.99),
-        'Median list of all pods, s': (
-            statistics.median(ended - began for began, ended in pod_lists) if pod_lists else None
-        ),
+        'Median list of all pods, s': statistics.median(finished) if finished else None,
         'CPU time per write, µs': 1e6 * cpu_seconds / writes if writes else None,
         'Memory per member, MB': max((member['memory'] / 1e6 for member in used), default=None),
         'Disk space with the WAL, MB': max((member['disk'] / 1e6 for member in used), default=None),
@@ -96,11 +114,7 @@ def summary(run):
     completed = run['end'] and run['end'][0]['load_status'] == 0
     samples = run['sample'][:-1] if completed else run['sample']
     reports = [sample['load'] for sample in samples]
-    lists = [
-        (round(each['began'], 1), round(each['ended'], 1), each['prefix'] == PODS)
-        for report in reports
-        for each in report['lists']
-    ]
+    lists = _lists(Plan(**run['conditions'][0]['plan']), reports) if reports else []
     compacting = [(round(60 * began), round(60 * ended)) for began, ended in compactions(run)]
     return {
         'failure': failure(run),
