@@ -148,7 +148,7 @@ class SteadyTest(TestCase):
             (unfilled, 'The run ended before the measurement, because m1 exited.'),
         ):
             results = {'Mainstay': pages.result_of(steady_run()), 'etcd': pages.result_of(run)}
-            self.assertIn(f'**failed.** {sentence}', pages.block(results))
+            self.assertIn(f'**failed.** {sentence}', ' '.join(pages.block(results).split()))
             xml.dom.minidom.parseString(steady.draw(results))
 
     def test_only_runs_with_the_same_factors_share_a_table(self):
