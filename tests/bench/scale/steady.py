@@ -63,7 +63,11 @@ def _lists(plan, reports):
         round(each['began'] / step): each['ended'] for report in reports for each in report['lists']
     }
     return [
-        (round(turn * step, 1), round(ended.get(turn, end), 1), turn % LISTED_RESOURCES == PODS_TURN)
+        (
+            round(turn * step, 1),
+            round(ended.get(turn, end), 1),
+            turn % LISTED_RESOURCES == PODS_TURN,
+        )
         for turn in range(math.ceil(end / step))
     ]
 
