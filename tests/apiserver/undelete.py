@@ -84,21 +84,7 @@ class ControlPlane:
         self.cluster.wait_for_backup(self.member)
 
     def write_kubeconfig(self, name, token):
-        server = {
-            'server': f'https://127.0.0.1:{self.api.port}',
-            'certificate-authority': str(self.work / 'certs/apiserver.crt'),
-        }
-        return self.write(
-            name,
-            {
-                'apiVersion': 'v1',
-                'kind': 'Config',
-                'current-context': 'test',
-                'clusters': [{'name': 'test', 'cluster': server}],
-                'users': [{'name': 'test', 'user': {'token': token}}],
-                'contexts': [{'name': 'test', 'context': {'cluster': 'test', 'user': 'test'}}],
-            },
-        )
+        return self.write(name, self.api.kubeconfig(token))
 
     def write(self, name, document):
         (self.work / name).write_text(json.dumps(document))

@@ -25,8 +25,21 @@ class Api:
     def __init__(self, work, port, timeout=120, agent='test'):
         self.port, self.timeout, self.agent = port, timeout, agent
         self.token = open(os.path.join(work, 'tokens.csv')).read().split(',')[0]
-        self.context = ssl.create_default_context(cafile=os.path.join(work, 'certs/apiserver.crt'))
+        self.ca_file = os.path.join(work, 'certs/apiserver.crt')
+        self.context = ssl.create_default_context(cafile=self.ca_file)
         self.local = threading.local()
+
+    def kubeconfig(self, token):
+        """Returns the content of a kubeconfig file for this server, as a dict."""
+        server = {'server': f'https://127.0.0.1:{self.port}', 'certificate-authority': self.ca_file}
+        return {
+            'apiVersion': 'v1',
+            'kind': 'Config',
+            'current-context': 'test',
+            'clusters': [{'name': 'test', 'cluster': server}],
+            'users': [{'name': 'test', 'user': {'token': token}}],
+            'contexts': [{'name': 'test', 'context': {'cluster': 'test', 'user': 'test'}}],
+        }
 
     def connect(self):
         return http.client.HTTPSConnection(

@@ -141,6 +141,7 @@ class Load {
     const double units = events > 0 ? events : std::max(requests, 1.0);
     fmt::print(R"({{"seconds":{:.4f},"requests":{},"per_second":{:.1f},"failed":{},)", seconds,
                tally_.all.count(), requests / seconds, tally_.failed);
+    fmt::print(R"("p50_us":{},)", tally_.all.Quantile(0.5));
     fmt::print(R"("p99_us":{},"max_us":{},"longest_gap_us":{},"response_bytes":{},)",
                tally_.all.Quantile(0.99), tally_.all.max(), tally_.gaps.max(), tally_.bytes);
     fmt::print(R"("events":{},"events_per_second":{:.0f},"missing_events":{},)", tally_.events,

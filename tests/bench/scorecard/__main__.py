@@ -20,7 +20,7 @@ from tests.bench.servers import Bench, common_options, say
 from tests.harness import ROOT, check_output, golang
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 
-from . import cluster, floods, pages, reads, writes
+from . import cluster, floods, pages, reads, slow_disks, writes
 from .candidate import Candidate
 from .figures import ETCD, KILLED, OURS
 
@@ -34,6 +34,7 @@ PARTS = {
     'container': floods.IN_CONTAINER,
     'idle': [cluster.idle],
     'failover': cluster.FAILOVERS,
+    'slow_disks': slow_disks.TRIALS,
 }
 TRIAL_SECONDS_MAX = 300
 

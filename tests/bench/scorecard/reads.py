@@ -165,9 +165,8 @@ def api_server(kube, server):
     port = server.cluster.reserve_port()
     pki = server.bench.certificates()
     tls = pki / 'ca.crt', pki / 'client.crt', pki / 'client.key'
-    return contextlib.closing(
-        ApiServer(kube, work, f'https://{server.leader.address}', port, tls=tls)
-    )
+    urls = ','.join(f'https://{member.address}' for member in server.members)
+    return contextlib.closing(ApiServer(kube, work, urls, port, tls=tls))
 
 
 def api_server_start(candidate):
