@@ -89,6 +89,9 @@ StatusOr<std::string_view> CompressedFile::Reader::Read(const CompressedFile& fi
   const Block first = blocks_.front();
   if (blocks_.size() == 2 && first.base == kBaseBlock && length >= file.large_piece_bytes_) {
     // Similar pieces are likely to be read next, and they need this one as their base block.
+    if (!has_met_delta_) {
+      DropBases();
+    }
     MS_ASSIGN_OR_RETURN(const std::string_view content, Base(*number));
     return content.substr(offset - first.offset, length);
   }
@@ -110,6 +113,7 @@ StatusOr<std::string_view> CompressedFile::Reader::Read(const CompressedFile& fi
       content_.append(stored, RawPosition(block, begin) - from,
                       std::min<uint64_t>(end, blocks_[i + 1].offset) - begin);
     } else {
+      has_met_delta_ |= block.base != kBaseBlock;
       MS_ASSIGN_OR_RETURN(const std::string_view base, Base(block.base));
       MS_RETURN_IF_ERROR(Decompress({block, blocks_[i + 1]}, stored.substr(block.position - from),
                                     base, begin - origin, &content_));
@@ -126,7 +130,13 @@ StatusOr<std::string_view> CompressedFile::Reader::Read(const File& file,
 }
 
 void CompressedFile::Reader::Select(const CompressedFile& file) {
-  if (std::exchange(file_, &file) != &file && !bases_.empty()) {
+  if (std::exchange(file_, &file) != &file) {
+    DropBases();
+  }
+}
+
+void CompressedFile::Reader::DropBases() {
+  if (!bases_.empty()) {
     spare_ = std::exchange(bases_, {});
     base_bytes_ = 0;
   }

@@ -122,6 +122,8 @@ class CompressedFile::Reader {
   StatusOr<std::string_view> Read(const File& file, uint64_t offset, size_t length);
   // Makes `file` the current file.
   void Select(const CompressedFile& file);
+  // Forgets the base blocks, and keeps their memory for reuse.
+  void DropBases();
   // Returns the content of the base block `number`, or nothing if `number` is kBaseBlock.
   StatusOr<std::string_view> Base(uint32_t number);
   // Returns the range of the file that holds the content from `offset` to `end`. `blocks` is as
@@ -142,11 +144,14 @@ class CompressedFile::Reader {
 
   const CompressedFile* file_ = nullptr;
   bool cached_only_ = false;
+  // Until a delta block has been read, only the latest base block is kept. Pieces that do not
+  // resemble each other then pass through one buffer, which stays in the CPU's cache.
+  bool has_met_delta_ = false;
   std::vector<Block> blocks_;
   std::string stored_, stored_base_, content_;
   Bases bases_;
   size_t base_bytes_ = 0;  // The capacity of the strings in bases_.
-  Bases spare_;            // The base blocks of an earlier file, whose memory is reused.
+  Bases spare_;            // Dropped base blocks, whose memory is reused.
 };
 
 }  // namespace mainstay::backend

@@ -124,6 +124,26 @@ TEST_F(CompressedFileTest, AReaderReadsASharedBaseOnceAndKeepsFilesApart) {
   EXPECT_EQ(reader.Read(*compressed_, 10, 14'000).value(), content_.substr(10, 14'000));
 }
 
+TEST_F(CompressedFileTest, AReaderKeepsSeveralBasesOnlyAfterItHasMetADeltaBlock) {
+  const std::string first = Text(4999), second = Text(4999);
+  Append({first + "0", second + "0", first + "1", second + "1"});
+  int reads = 0;
+  disk_.FailReadsWhile([&reads](const std::string&) { return ++reads < 0; });
+  CompressedFile::Reader reader;
+  const auto reads_for_piece = [&](size_t piece) {
+    reads = 0;
+    EXPECT_EQ(reader.Read(*compressed_, piece * 5000, 5000).value(),
+              content_.substr(piece * 5000, 5000));
+    return reads;
+  };
+  EXPECT_EQ(reads_for_piece(0), 1);
+  EXPECT_EQ(reads_for_piece(1), 1);
+  EXPECT_EQ(reads_for_piece(2), 2);  // Its base block has been dropped.
+  EXPECT_EQ(reads_for_piece(0), 0);
+  EXPECT_EQ(reads_for_piece(3), 1);
+  disk_.FailReadsWhile([](const std::string&) { return false; });
+}
+
 TEST_F(CompressedFileTest, IncompressiblePiecesShareOneHeader) {
   std::vector<std::string> pieces(50);
   for (std::string& piece : pieces) {
