@@ -14,7 +14,8 @@ from tests import harness
 from tests.bench.scorecard import pages
 from tests.bench.scorecard.__main__ import PARTS, measure_part
 from tests.bench.scorecard.figures import ETCD, KILLED, OURS, Row
-from tests.bench.servers import Bench
+from tests.bench.scorecard.sync_delay import SyncDelay
+from tests.bench.servers import Bench, Server
 
 
 class ScorecardTest(harness.TestCase):
@@ -62,6 +63,23 @@ class ScorecardTest(harness.TestCase):
         self.assertEqual(part['failures'], [])
         self.assertIn('A member joins', part['loads'])
 
+    def test_only_the_syncs_of_a_slow_member_are_delayed(self):
+        with (
+            Bench(self.dir, self.server.parent) as bench,
+            Server(bench, self.server, members=3) as server,
+        ):
+            delay, slow = SyncDelay(server.start), server.members[0]
+            with delay.of([slow], seconds=0.3):
+                slow.put({'key': 'value'})
+                # The member's own metric shows a sync that took more than 256 ms.
+                metric = 'etcd_disk_wal_fsync_duration_seconds'
+                server.wait_until(
+                    lambda: (
+                        slow.metric(metric + '_bucket{le="0.256"}') < slow.metric(metric + '_count')
+                    )
+                )
+            self.assertEqual(delay.delayed, {slow})
+
     def test_servers_alternate(self):
         turns = iter(range(6))
         part = self.measure([lambda _: [('load', {'turn': next(turns)})]], [OURS, ETCD], runs=3)
@@ -82,6 +100,7 @@ class ScorecardTest(harness.TestCase):
             ('Requests/s', [4, 5, 6], [9, 10, 11], '**behind**, 0.50 ×'),
             ('ms', [4, 5, 9], [9, 10, 11], 'tie'),
             ('ms', [1, 1, 1], [2, 4, 100], 'ahead, 0.010–0.50 ×'),
+            ('ms', [1, 1, 1], [20_000] * 3, 'ahead, 0.000050 ×'),
             ('failures', [0, 0, 0], [0, 0, 0], 'tie'),
             ('failures', [1, 1, 1], [0, 0, 0], '**behind**'),
             ('MB', [1, 1, KILLED], [9, 9, 9], '**behind**'),

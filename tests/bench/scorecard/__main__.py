@@ -1,4 +1,4 @@
-"""Measures Mainstay beside etcd in about 25 minutes, and writes the figures of docs/benchmarks.md
+"""Measures Mainstay beside etcd in about 35 minutes, and writes the figures of docs/benchmarks.md
 and of the README.
 
 Each measured part replaces that part in the results file. The exit status is 1 if a selected part

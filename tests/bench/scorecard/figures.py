@@ -1,6 +1,7 @@
 """Summarizes the runs of one figure, and decides which server is ahead."""
 
 import dataclasses
+import decimal
 import statistics
 
 from tests.bench.report import number
@@ -71,7 +72,8 @@ class Row:
         verdict = self.verdict(other)
         text = f'**{verdict}**' if verdict == BEHIND else verdict
         ratios = '–'.join(
-            number(ratio) if ratio >= 0.99 else f'{ratio:#.2g}' for ratio in self.ratios(other)
+            number(ratio) if ratio >= 0.99 else f'{decimal.Decimal(f"{ratio:#.2g}"):f}'
+            for ratio in self.ratios(other)
         )
         return f'{text}, {ratios} ×' if ratios and verdict != TIE else text
 
