@@ -1,4 +1,4 @@
-"""Measures Mainstay beside etcd in about 25 minutes, and writes the figures of docs/benchmarks.md
+"""Measures Mainstay beside etcd in about 35 minutes, and writes the figures of docs/benchmarks.md
 and of the README.
 
 Each measured part replaces that part in the results file. The exit status is 1 if a selected part
@@ -20,7 +20,7 @@ from tests.bench.servers import Bench, common_options, machine, say, version_of
 from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 
-from . import cluster, floods, pages, reads, writes
+from . import cluster, floods, pages, reads, slow_disks, writes
 from .candidate import Candidate
 from .figures import ETCD, KILLED, OURS
 
@@ -34,6 +34,7 @@ PARTS = {
     'container': floods.IN_CONTAINER,
     'idle': [cluster.idle],
     'failover': cluster.FAILOVERS,
+    'slow_disks': slow_disks.TRIALS,
 }
 TRIAL_SECONDS_MAX = 300
 
