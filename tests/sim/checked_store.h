@@ -59,7 +59,8 @@ class CheckedStore : public backend::Backend {
 
   Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
     // A store that has failed rejects every write. The member may repeat a batch before it exits.
-    if (host_.powered() && batch.status().ok() && inner_->failure().ok()) {
+    const bool accepts_writes = inner_->failure().ok() || absl::IsDataLoss(inner_->failure());
+    if (host_.powered() && batch.status().ok() && accepts_writes) {
       MS_RETURN_IF_ERROR(Check(batch, position));
     }
     return inner_->Write(batch, position);

@@ -147,6 +147,9 @@ void Faults::DamageLog(Span length) {
 // Makes a member need a snapshot, and disturbs the next transfer. One of the two members loses
 // power or has an I/O error, or a segment of the sender is damaged just before it is read.
 void Faults::DisturbCopy(Span length) {
+  if (DataIsMissing()) {
+    return;
+  }
   world_.Chance(80) ? DamageStore(length) : StopForLong(length);
   cluster_.network.OnNextSnapshot([this, length](int from, int to) {
     if (static_cast<size_t>(std::max(from, to)) >= cluster_.nodes.size()) {
@@ -168,14 +171,20 @@ void Faults::DisturbCopy(Span length) {
 }
 
 // Flips a bit in a segment of a running member. The member may never read that bit, so it is
-// restarted later. Its check at startup then settles whether it has lost data. The store of
-// `receiver` may be faulty too, because a third member has an intact one.
+// restarted later. Its check at startup then settles whether it has lost data.
 void Faults::DamageSegmentInUse(Node& node, const Node& receiver, Span length) {
   std::vector<std::string> paths = node.disk().FilesBelow(node.store_dir());
   std::erase_if(paths, [&node](const std::string& path) {
     return !path.ends_with(".rec") || node.disk().Content(path).empty();
   });
-  if (paths.empty() || DataIsMissing(&receiver) || cluster_.nodes.size() < 3) {
+  // The store of `receiver` may be faulty too, if a third member is up to date and stays so. An
+  // outdated one could not help, and other faults could make it outdated at any time.
+  const auto keeps_up = [&receiver](const std::unique_ptr<Node>& other) {
+    return other.get() == &receiver || other->ready();
+  };
+  const bool has_intact_copy = kinds_.size() == 1 && std::ranges::all_of(cluster_.nodes, keeps_up);
+  if (paths.empty() || DataIsMissing(has_intact_copy ? &receiver : nullptr) ||
+      cluster_.nodes.size() < 3) {
     return;
   }
   Random& random = world_.random();

@@ -168,7 +168,7 @@ uint64_t FileBackend::unflushed_bytes() const {
 
 Status FileBackend::failure() const {
   MutexLock lock(mu_);
-  return failure_;
+  return damage_.ok() ? failure_ : damage_;
 }
 
 uint64_t FileBackend::records_end() const {
@@ -208,7 +208,7 @@ Status FileBackend::ReadRecords(const backend::Snapshot* snapshot,
       value_log_->Read(pinned != nullptr ? pinned->segments.get() : nullptr, refs, visit);
   if (absl::IsDataLoss(read)) {
     MutexLock lock(mu_);
-    failure_.Update(read);
+    damage_.Update(read);
   }
   return read;
 }

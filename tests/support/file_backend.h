@@ -4,7 +4,7 @@
 // members deterministically on a simulated disk and cut the power.
 //
 // Errors      As in production, a failed write or flush makes every later Write() and Flush() fail.
-//             So does a read that finds a damaged record.
+//             A read that finds a damaged record only sets failure().
 #pragma once
 
 #include <memory>
@@ -89,7 +89,8 @@ class FileBackend : public backend::Backend {
   mutable std::optional<backend::ValueLog> value_log_;
   std::optional<backend::ValueLogJobs> value_log_jobs_;
   mutable Mutex mu_;
-  mutable Status failure_ ABSL_GUARDED_BY(mu_);
+  Status failure_ ABSL_GUARDED_BY(mu_);
+  mutable Status damage_ ABSL_GUARDED_BY(mu_);
   uint64_t records_end_ ABSL_GUARDED_BY(mu_) = 0;
   backend::EntryChecksum last_entry_ ABSL_GUARDED_BY(mu_);  // Its index is 0 if there is none.
   Index flushed_ ABSL_GUARDED_BY(mu_);

@@ -20,6 +20,7 @@
 #include "base/env/random.h"
 #include "cmd/utl/compressed_snapshot.h"
 #include "member/transport/compression.h"
+#include "member/transport/stream_codec.h"
 #include "store/backend/compressed_file.h"
 #include "store/snapshot/bolt_format.h"
 #include "store/wal/entry_codec.h"

@@ -7,6 +7,7 @@
 #include "member/replication/snapshot_file.h"
 #include "member/request/entry_codec.h"
 #include "member/transport/compression.h"
+#include "member/transport/stream_codec.h"
 #include "proto/mainstay/peer.pb.h"
 #include "raft/codec.h"
 #include "tests/fuzz/member/api_client.h"

@@ -6,6 +6,7 @@
 
 #include "base/common/coding.h"
 #include "base/env/random.h"
+#include "member/transport/stream_codec.h"
 #include "tests/support/manual_executor.h"
 
 namespace mainstay::transport {

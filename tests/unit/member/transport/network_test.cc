@@ -18,6 +18,7 @@
 #include "base/env/random.h"
 #include "member/transport/envelope.h"
 #include "member/transport/link_context.h"
+#include "member/transport/stream_codec.h"
 #include "raft/codec.h"
 #include "tests/support/metric_value.h"
 #include "tests/unit/member/transport/node.h"
