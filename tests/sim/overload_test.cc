@@ -637,6 +637,34 @@ TEST_F(OverloadTest, LeaderWithASlowDiskHandsOverWithoutAFailedWrite) {
   EXPECT_THAT(through_follower.results, ElementsAre(Key(Error::kOk)));
 }
 
+// These disks are slow to sync, but each sync can take any number of writes.
+TEST_F(OverloadTest, SlowSyncsOnAllMembersRefuseNoWrite) {
+  for (const Span sync_time : {milliseconds(300), milliseconds(600), milliseconds(1500)}) {
+    SCOPED_TRACE(sync_time.count());
+    ClusterOptions options;
+    options.server.wal_segment_bytes = 64'000'000;
+    options.machines.assign(3, Machine{.latencies = {.late_percent = 0}});
+    Start(options);
+    Writer& quiet = AddQuiet(follower_, "/a/");
+    Writer& lease = AddQuiet(follower_, kLeaderLease);
+    Writer& pods = Add({.node = follower_,
+                        .prefix = "/registry/pods/",
+                        .keys = 100,
+                        .value_bytes = 4000,
+                        .streams = 200,
+                        .pause = seconds(1)});
+    Pass(seconds(3));
+    for (int node = 0; node < 3; ++node) {
+      At(node).process().SetSyncLatency(sync_time);
+    }
+    Pass(seconds(30));
+    for (const Writer* writer : {&quiet, &lease, &pods}) {
+      EXPECT_THAT(writer->results, ElementsAre(Key(Error::kOk)));
+    }
+    EXPECT_LT(lease.slowest, 4 * sync_time);
+  }
+}
+
 TEST_F(OverloadTest, LeaderStaysIfAnotherLeaderWouldBeNoFaster) {
   for (const bool follower_is_down : {false, true}) {
     Start();

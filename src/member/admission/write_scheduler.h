@@ -67,6 +67,8 @@ class WriteScheduler {
   // Stops counting the writes that were proposed before `time`. They may be lost, and would then
   // keep the window closed forever.
   void Abandon(MonoTime time);
+  // See WriteWindow::SetSyncTime().
+  void SetSyncTime(std::chrono::nanoseconds sync_time) { window_.SetSyncTime(sync_time); }
   // Fails the writes that have waited too long, and warns about overload. Call it on every Raft
   // tick.
   void Tick(MonoTime now);

@@ -24,8 +24,12 @@ constexpr int64_t kInitialWindowCost = 1 << 20;
 // says little about the pipeline.
 constexpr int kBaseRiseDivisor = 4;
 // The smallest window must count as small when it is full, or a backlog would end all measurements.
-// The extra 32 KiB are for its last write, which can exceed the limit.
-constexpr int64_t kSmallProbeCostMax = WriteWindow::kCostMin + (32 << 10);
+// This extra cost is for its last write, which can exceed the limit.
+constexpr int64_t kSmallProbeExtraCost = 32 << 10;
+// The smallest window holds kCostMin for each such period in the time that a sync takes. That is
+// about 2.6 MB a second, or what a cluster of 5,000 nodes writes. A large window itself makes syncs
+// longer, but only a disk that writes less than that could drive the window up in this way.
+constexpr std::chrono::milliseconds kSyncTimePerCostMin{25};
 // The latency of small writes is a mean of about this many probes. On a starved host, the minimum
 // is far below what the smallest window achieves, and the window would never grow.
 constexpr int kAveragedProbes = 8;
@@ -69,7 +73,12 @@ bool WriteWindow::HasSpace(MonoTime now) {
   if (cost_ >= limit_ && probe_) {
     probe_->limited = true;
   }
-  return cost_ < (now >= calibrate_at_ ? kCostMin : limit_);
+  return cost_ < (now >= calibrate_at_ ? limit_min_ : limit_);
+}
+
+void WriteWindow::SetSyncTime(std::chrono::nanoseconds sync_time) {
+  limit_min_ = std::clamp(kCostMin * (sync_time / kSyncTimePerCostMin), kCostMin, limit_max_);
+  limit_ = std::max(limit_, limit_min_);
 }
 
 uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now, int64_t extra_cost) {
@@ -87,9 +96,9 @@ uint64_t WriteWindow::Start(size_t bytes, bool express, MonoTime now, int64_t ex
   }
   // A probe is crowded only if a write starts that the smallest window would have held back. So a
   // single large write can still measure the base latency.
-  probe_->crowded = probe_->crowded || cost_ >= kCostMin;
+  probe_->crowded = probe_->crowded || cost_ >= limit_min_;
   cost_ += write.cost;
-  probe_->small = probe_->small && cost_ <= kSmallProbeCostMax;
+  probe_->small = probe_->small && cost_ <= limit_min_ + kSmallProbeExtraCost;
   return sequence;
 }
 
@@ -158,7 +167,7 @@ void WriteWindow::Adapt(const Probe& probe, MonoTime now) {
     // limit, or raising it by about 40%.
     const double factor = std::sqrt(
         Seconds(target) / std::clamp(Seconds(latency), Seconds(target) / 2, Seconds(target) * 4));
-    limit_ = std::clamp(static_cast<int64_t>(static_cast<double>(limit_) * factor), kCostMin,
+    limit_ = std::clamp(static_cast<int64_t>(static_cast<double>(limit_) * factor), limit_min_,
                         limit_max_);
   }
 }

@@ -15,6 +15,10 @@
 // A lasting flood would hide the base latency. So the window drops to its smallest size whenever
 // that latency has not been measured for five seconds.
 //
+// The probes are too rare to follow a disk whose syncs take a large part of a second, and there are
+// none at all if every write is abandoned before it is applied. The smallest size therefore grows
+// in proportion to the duration of a slow sync.
+//
 // Invariants  I1 Writes finish in the order of their sequence numbers. Raft keeps the order of one
 //                member's proposals, so a write that a later one overtakes has been lost.
 // Threads     The class is not thread-safe.
@@ -51,7 +55,7 @@ class WriteWindow {
   // The cost of a write is its size plus this number, which stands for the work that every write
   // causes. Otherwise the window would admit a huge number of tiny writes.
   static constexpr int64_t kCostPerWrite = 1024;
-  // The smallest window still lets about 60 small writes share one sync of the WAL.
+  // On a fast disk, the smallest window still lets about 60 small writes share one sync of the WAL.
   static constexpr int64_t kCostMin = 64 << 10;
   // The largest window bounds the queue that builds up if the pipeline suddenly slows down.
   static constexpr int64_t kCostMax = 32 << 20;
@@ -73,6 +77,8 @@ class WriteWindow {
   void OnApplied(Index applied, MonoTime now);
   // Reports a write whose client would suffer from a long pipeline.
   void OnQuietClient(MonoTime now) { last_quiet_client_ = now; }
+  // Reports how long a write to the WAL takes at present until it has been synced.
+  void SetSyncTime(std::chrono::nanoseconds sync_time);
   // Gives up on the writes that started before `time`, because they may have been lost. Lost writes
   // would otherwise keep the window closed forever.
   void Abandon(MonoTime time);
@@ -99,7 +105,7 @@ class WriteWindow {
   struct Probe {
     uint64_t sequence;
     MonoTime started;
-    bool crowded = false;  // A write started while kCostMin or more was in flight.
+    bool crowded = false;  // A write started while `limit_min_` or more was in flight.
     bool small = true;     // Only a few small writes were in flight during the measurement.
     bool limited = false;  // A write had to wait for the window during the measurement.
   };
@@ -107,6 +113,7 @@ class WriteWindow {
   void Adapt(const Probe& probe, MonoTime now);
 
   const int64_t limit_max_;
+  int64_t limit_min_ = kCostMin;  // The smallest window.
   int64_t limit_;
   int64_t cost_ = 0;
   int64_t express_cost_ = 0;
@@ -117,7 +124,7 @@ class WriteWindow {
   std::optional<std::chrono::nanoseconds> base_latency_;   // The latency without a queue.
   std::optional<std::chrono::nanoseconds> small_latency_;  // Its mean, for small writes only.
   MonoTime last_quiet_client_ = MonoTime::min();
-  // From this time on, the window stays at kCostMin until `base_latency_` has been measured again.
+  // From this time on, the window stays smallest until `base_latency_` has been measured again.
   MonoTime calibrate_at_ = MonoTime::min();
 };
 

@@ -250,7 +250,9 @@ void PendingProposals::OnNewLeader(MonoTime now) {
   }
 }
 
-void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
+void PendingProposals::Tick(MonoTime now,
+                            std::chrono::nanoseconds leaderless,
+                            std::chrono::nanoseconds wal_write_time) {
   FailLostWithLeader(now);
   std::vector<Waiter> expired;
   waiters_.TakeExpired(now, &expired);
@@ -265,6 +267,7 @@ void PendingProposals::Tick(MonoTime now, std::chrono::nanoseconds leaderless) {
   if (stamps_.undelivered_since() == kNever && !stamps_.awaits_proof()) {
     scheduler_.Abandon(now - c_.options.election_timeout);
   }
+  scheduler_.SetSyncTime(wal_write_time);
   scheduler_.Tick(now);
   std::erase_if(held_, [&](PendingProposal& p) {
     // A write waits for a leader until its deadline, so that an election does not fail it. The

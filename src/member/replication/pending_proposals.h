@@ -64,8 +64,11 @@ class PendingProposals {
   void OnElected(MonoTime now) { elected_at_ = now; }
   // Fails the proposals that have timed out. `leaderless` is how long this member has had no
   // leader, or 0 if it has one. After an election timeout without a leader, the configuration
-  // changes that Raft has not taken fail before their deadlines.
-  void Tick(MonoTime now, std::chrono::nanoseconds leaderless);
+  // changes that Raft has not taken fail before their deadlines. `wal_write_time` is for
+  // WriteWindow::SetSyncTime().
+  void Tick(MonoTime now,
+            std::chrono::nanoseconds leaderless,
+            std::chrono::nanoseconds wal_write_time);
   // Fails all pending proposals with `error` and rejects all later proposals.
   void FailAll(Error error);
 

@@ -246,7 +246,7 @@ bool RaftDriver::Tick(MonoTime now) {
   // startup.
   const auto leaderless =
       progress_.seen_leader ? c_.shared.leadership.LeaderlessFor(now) : std::chrono::nanoseconds(0);
-  proposals_.Tick(now, leaderless);
+  proposals_.Tick(now, leaderless, controller_.sampler().wal_write_time());
   reads_.Tick(now, leaderless);
   snapshots_.Tick(now);
   disk_guard_.Tick(now);
@@ -714,6 +714,9 @@ void RaftDriver::HandlePersist(raft::Output& output) {
   item.must_sync = output.must_sync;
   if (output.snapshot) {
     item.install = snapshots_.OnAccepted(output.snapshot->meta, item.seq);
+  }
+  if (!item.entries.empty()) {
+    controller_.sampler().OnAnyWrite(item.seq);
   }
   // The sampler compares the leader's own sync with the time to commit, to find a leader whose disk
   // is slower than its followers'. A sole voter has nobody to compare with.

@@ -169,7 +169,17 @@ void Sampler::OnWrite(uint64_t seq, Index last) {
   }
 }
 
+void Sampler::OnAnyWrite(uint64_t seq) {
+  if (!unsynced_write_) {
+    unsynced_write_ = {seq, c_.clock.Now()};
+  }
+}
+
 void Sampler::FollowWrite(uint64_t persisted_seq) {
+  if (unsynced_write_ && persisted_seq >= unsynced_write_->seq) {
+    const Span took = c_.clock.Now() - std::exchange(unsynced_write_, std::nullopt)->started;
+    wal_write_time_ = std::min(took, std::exchange(last_wal_write_time_, took));
+  }
   if (!timed_write_) {
     return;
   }

@@ -42,6 +42,11 @@ class Sampler {
 
   // Counts a tick, and returns the new readings. They are valid until the next call.
   const Readings& Sample(ReplicationProgress& progress, MonoTime now);
+  // Records a WAL write with entries, in any role. FollowWrite() then updates wal_write_time().
+  void OnAnyWrite(uint64_t seq);
+  // Returns how long it took until the WAL was synced after a write. Of the last two writes that
+  // were timed, the faster one counts, so that a single stall does not.
+  Span wal_write_time() const { return wal_write_time_; }
   // Returns the last readings, with the current state of the peers.
   const Readings& Refresh();
   const Readings& latest() const { return r_; }
@@ -93,6 +98,12 @@ class Sampler {
   std::map<MemberId, Follower> followers_;
   std::optional<TimedWrite> timed_write_;
   std::optional<WalWrite> fastest_write_;
+  struct UnsyncedWrite {
+    uint64_t seq;
+    MonoTime started;
+  };
+  std::optional<UnsyncedWrite> unsynced_write_;  // The write that OnAnyWrite() is timing.
+  Span wal_write_time_{0}, last_wal_write_time_{0};
 };
 
 }  // namespace mainstay::member

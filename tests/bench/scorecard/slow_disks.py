@@ -14,6 +14,8 @@ from .sync_delay import SyncDelay
 
 DELAY_SECONDS = 1.5
 REQUESTS_PER_SECOND = 20  # Of reads, and also of writes.
+PODS_PER_SECOND = 100
+POD_BYTES = 14_000
 LEASES = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/'
 
 
@@ -56,13 +58,18 @@ def leader_changes(server):
     return max(member.metric('etcd_server_leader_changes_seen_total') for member in server.members)
 
 
-def paced_requests(server, member, seconds):
+def paced_requests(server, member, seconds, with_pods):
     """Sends reads and writes at a fixed rate, and returns their figures."""
     flags = {'prefix': QUIET_PREFIX, 'keys': 10, 'value_bytes': 500, 'port': member.port, **ONE}
     loads = {
         kind: server.start_load(work=work, rate=REQUESTS_PER_SECOND, seconds=seconds, **flags)
         for kind, work in (('Read', 'get'), ('Write', 'put'))
     }
+    if with_pods:
+        flags |= {'prefix': '/pods/', 'keys': 100, 'value_bytes': POD_BYTES}
+        loads['Large write'] = server.start_load(
+            work='put', rate=PODS_PER_SECOND, seconds=seconds, **flags
+        )
     reports = {kind: finish(load, may_fail=True) for kind, load in loads.items()}
     figures = {
         f'{kind} {quantile}, ms': report[f'{quantile}_us'] / 1000
@@ -72,7 +79,7 @@ def paced_requests(server, member, seconds):
     return figures | {'Failed requests': sum(report['failed'] for report in reports.values())}
 
 
-def slow_disks(candidate, load, only_leader, seconds):
+def slow_disks(candidate, load, only_leader, seconds, delay_seconds=DELAY_SECONDS, with_pods=False):
     kube = find_kube(candidate.options)
     with Server(candidate.bench, candidate.binary, members=3, tls=True) as server:
         delay = SyncDelay(server.start)
@@ -81,8 +88,10 @@ def slow_disks(candidate, load, only_leader, seconds):
             *followers, leader = sorted(server.members, key=lambda member: member.is_leader())
             slow = [leader] if only_leader else server.members
             changes = leader_changes(server)
-            with delay.of(slow, DELAY_SECONDS):
-                figures = paced_requests(server, followers[0], candidate.seconds(seconds))
+            with delay.of(slow, delay_seconds):
+                figures = paced_requests(
+                    server, followers[0], candidate.seconds(seconds), with_pods
+                )
             assert delay.delayed == set(slow), 'a slow member has not synced'
             figures['Changes of the Raft leader'] = leader_changes(server) - changes
             figures['Kubernetes leaders lost, of 2'] = sum(map(lost_leadership, leaders))
@@ -92,4 +101,12 @@ def slow_disks(candidate, load, only_leader, seconds):
 TRIALS = [
     functools.partial(slow_disks, load='All three disks are slow', only_leader=False, seconds=40),
     functools.partial(slow_disks, load="The leader's disk is slow", only_leader=True, seconds=20),
+    functools.partial(
+        slow_disks,
+        load='Syncs of 0.5 s, and 1.4 MB/s of writes',
+        only_leader=False,
+        seconds=40,
+        delay_seconds=0.5,
+        with_pods=True,
+    ),
 ]
