@@ -9,7 +9,8 @@ PANIC_STATUS = 2  # The exit status after the action `panic`.
 # is none of these.
 DAMAGE = re.compile(
     r'^.*"msg":"(?!sending a snapshot)[^"]*'
-    r'(damaged|faulty|unusable|incomplete|checksum|mismatch|differ|RocksDB|invariant).*$',
+    r'(damaged|faulty|unusable|incomplete|mismatch|differ|RocksDB|invariant'
+    r'|(?<!store match their )checksum).*$',
     re.M,
 )
 
