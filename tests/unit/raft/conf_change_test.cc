@@ -73,5 +73,16 @@ TEST(ConfStateTest, IsSortedAndValidatedWhenLoaded) {
   EXPECT_FALSE(CheckedConfState({.voters = Ids({0, 1})}).ok());
 }
 
+TEST(ConfChangeTest, OnlyAnUpdateOfMember0WithAWellFormedListSetsPlaces) {
+  const auto places_of = [](ConfChangeType type, uint64_t id, std::string_view context) {
+    return PlacesOf({.type = type, .node_id = MemberId(id), .context = Buffer::Copy(context)});
+  };
+  EXPECT_EQ(places_of(kUpdateNode, 0, R"({"places":[]})"), Places());
+  EXPECT_EQ(places_of(kUpdateNode, 1, R"({"places":[]})"), std::nullopt);
+  EXPECT_EQ(places_of(kAddNode, 0, R"({"places":[]})"), std::nullopt);
+  EXPECT_EQ(places_of(kUpdateNode, 0, R"({"id":1})"), std::nullopt);
+  EXPECT_EQ(places_of(kUpdateNode, 0, R"({"places":[{"member":"one"}]})"), std::nullopt);
+}
+
 }  // namespace
 }  // namespace mainstay::raft

@@ -335,5 +335,164 @@ TEST(LogTest, TermLookupsAgreeWithAPlainList) {
   }
 }
 
+// The cost of an entry with one byte of payload.
+constexpr size_t kSmallEntryCost = Entry::kOverheadBytes + 1;
+
+std::vector<Entry> AsChanges(std::vector<Entry> entries) {
+  for (Entry& entry : entries) {
+    entry.type = EntryType::kConfChange;
+  }
+  return entries;
+}
+
+void PersistAll(Log& log, uint64_t seq) {
+  log.BeginPersist();
+  log.RecordWrite(seq);
+  log.Persisted(seq);
+}
+
+TEST(LogTest, RecoveredEntriesAreDurableAndThoseWithoutDataAreReadBack) {
+  InitialState initial{.hard_state = {.commit = Index(3)},
+                       .entries = Entries(1, {1, 1, 1}),
+                       .unloaded_to = Index(2)};
+  Log log(Limits(), &initial);
+  EXPECT_EQ(log.unpersisted_bytes(), 0u);
+  EXPECT_TRUE(log.BeginApply().empty());
+  EXPECT_EQ(log.NeededForApply(MemberId(1)).value().end, Index(3));
+}
+
+TEST(LogDeathTest, RecoveredTermsThatDecreaseAreNoticed) {
+  InitialState initial{.term_starts = {Id(1, 1), Id(3, 2), Id(2, 3)},
+                       .entries = Entries(4, {4}),
+                       .applied = Index(3)};
+  EXPECT_DEATH(Log(Limits(), &initial), "run.term");
+}
+
+TEST(LogTest, HintsKnowOnlyTheTermOfTheLastCompactedEntry) {
+  Log log = Make({1, 2, 2, 4}, 4, 4);
+  log.Compact(Index(3));
+  EXPECT_EQ(log.LastNotAbove(Index(4), Term(3)), Id(2, 3));
+  EXPECT_EQ(log.LastNotAbove(Index(4), Term(2)), Id(2, 3));
+  EXPECT_EQ(log.LastNotAbove(Index(4), Term(1)), Id(0, 2));
+  EXPECT_EQ(log.LastNotAbove(Index(2), Term(2)), Id(0, 2));
+}
+
+TEST(LogTest, AChangeIsListedUntilItIsAppliedOrReplaced) {
+  InitialState initial{.entries = AsChanges(Entries(1, {1, 1, 1, 1})), .applied = Index(1)};
+  Log log(Limits(), &initial);
+  EXPECT_EQ(log.conf_changes(), (std::deque{Index(2), Index(3), Index(4)}));
+  log.MaybeAppend(Id(1, 3), Entries(4, {2}));
+  EXPECT_EQ(log.conf_changes(), (std::deque{Index(2), Index(3)}));
+  log.CommitTo(Index(3));
+  log.BeginApply();
+  log.AppliedTo(Index(2));
+  EXPECT_EQ(log.conf_changes(), std::deque{Index(3)});
+}
+
+TEST(LogTest, ReplacedEntriesNoLongerCountTowardAnyLimit) {
+  Log log = Make({1, 1});
+  log.Append(Entries(3, {1}, 10));
+  log.MaybeAppend(Id(1, 1), Entries(2, {2}, 100));
+  EXPECT_EQ(log.tail_bytes(), 2 * Entry::kOverheadBytes + 101);
+  EXPECT_EQ(log.uncommitted_bytes(), 101u);
+  EXPECT_EQ(log.unpersisted_bytes(), 100u);
+}
+
+TEST(LogTest, ACommitTellsWhetherItHasAdvancedTheIndex) {
+  Log log = Make({1, 1});
+  EXPECT_TRUE(log.CommitTo(Index(2)));
+  EXPECT_FALSE(log.CommitTo(Index(2)));
+}
+
+TEST(LogTest, ASnapshotFreesTheMemoryAndCountsAsACompaction) {
+  Log log = Make({1, 1}, 1);
+  log.Append(AsChanges(Entries(3, {1})));
+  log.Restore({.index = Index(9), .term = Term(3)});
+  EXPECT_EQ(log.memory_begin(), Index(10));
+  EXPECT_EQ(log.tail_bytes(), 0u);
+  EXPECT_TRUE(log.conf_changes().empty());
+  log.Compact(Index(1));
+  log.Compact(Index(9));
+  EXPECT_EQ(log.compacted(), Id(3, 9));
+}
+
+TEST(LogTest, AWriteFromBeforeASnapshotDoesNotCoverTheEntriesAfterIt) {
+  Log log = Make({});
+  log.Append(Entries(1, {1, 1, 1}));
+  log.BeginPersist();
+  log.RecordWrite(1);
+  log.Restore({.index = Index(2), .term = Term(2)});
+  log.Append(Entries(3, {2}));
+  log.Persisted(1);
+  EXPECT_EQ(log.persisted(), Index(2));
+}
+
+TEST(LogTest, ASnapshotRenewsTheBudgetForApplyingOnce) {
+  Log log = Make({1, 1}, 2, 0, {.apply_bytes_max = 2 * kSmallEntryCost});
+  log.BeginApply();
+  log.Restore({.index = Index(9), .term = Term(2)});
+  log.Append(Entries(10, {2, 2, 2}));
+  PersistAll(log, 1);
+  log.CommitTo(Index(12));
+  EXPECT_EQ(log.BeginApply().size(), 2u);
+  log.AppliedTo(Index(9));
+  EXPECT_TRUE(log.BeginApply().empty());
+}
+
+TEST(LogTest, AllUnappliedBatchesShareOneBudget) {
+  Log log = Make({1, 1, 1, 1, 1, 1}, 1, 0, {.apply_bytes_max = 3 * kSmallEntryCost});
+  EXPECT_EQ(log.BeginApply().size(), 1u);
+  log.CommitTo(Index(6));
+  EXPECT_EQ(log.BeginApply().size(), 2u);
+  log.AppliedTo(Index(1));
+  EXPECT_EQ(log.BeginApply().size(), 1u);
+}
+
+TEST(LogTest, EntriesThatExactlyFillALimitStayInMemory) {
+  constexpr size_t kFour = 4 * kSmallEntryCost;
+  EXPECT_EQ(Make({1, 1, 1, 1}, 4, 4, {.tail_bytes_max = kFour}).memory_begin(), Index(1));
+  const Log waiting = Make({1, 1, 1, 1}, 4, 0, {.tail_bytes_max = 0, .apply_bytes_max = kFour});
+  EXPECT_EQ(waiting.memory_begin(), Index(1));
+  EXPECT_FALSE(waiting.NeededForApply(MemberId(1)));
+}
+
+TEST(LogTest, UncommittedEntriesStayInMemoryAboveBothLimits) {
+  EXPECT_EQ(Make({1, 1, 1}, 1, 0, {.tail_bytes_max = 1, .apply_bytes_max = 1}).memory_begin(),
+            Index(2));
+}
+
+TEST(LogTest, AFurtherReadWaitsUntilAQuarterOfTheBudgetIsFree) {
+  // Returns the size of the next read while one entry of `cost` bytes is being applied.
+  const auto next_read = [](size_t budget, size_t cost) -> std::optional<size_t> {
+    Log log = Make({1, 1, 1, 1, 1}, 5, 0, {.tail_bytes_max = 0, .apply_bytes_max = budget});
+    log.BeginApplyLoaded(Entries(1, {1}, cost - Entry::kOverheadBytes));
+    const std::optional<LogRequest> request = log.NeededForApply(MemberId(1));
+    return request ? std::optional(request->bytes_max) : std::nullopt;
+  };
+  EXPECT_EQ(next_read(/*budget=*/100, /*cost=*/75), 25u);
+  EXPECT_EQ(next_read(/*budget=*/100, /*cost=*/76), std::nullopt);
+  EXPECT_EQ(next_read(/*budget=*/1, /*cost=*/75), std::nullopt);
+}
+
+TEST(LogTest, SkippingDoesNotHandOutEntriesAgain) {
+  Log log = Make({1, 1, 1}, 3);
+  log.BeginApply();
+  log.SkipTo(Index(2));
+  EXPECT_TRUE(log.BeginApply().empty());
+}
+
+TEST(LogTest, AReadFillsItsLimitAndHasAtLeastOneEntry) {
+  const Log log = Make({1, 1, 1});
+  EXPECT_EQ(log.Read(Index(1), /*bytes_max=*/2).size(), 2u);
+  EXPECT_EQ(log.Read(Index(1), /*bytes_max=*/0).size(), 1u);
+}
+
+TEST(LogTest, ACompactionFreesTheMemoryOfItsEntries) {
+  Log log = Make({1, 1, 1}, 3, 3);
+  log.Compact(Index(2));
+  EXPECT_EQ(log.memory_begin(), Index(3));
+  EXPECT_EQ(log.tail_bytes(), kSmallEntryCost);
+}
+
 }  // namespace
 }  // namespace mainstay::raft
