@@ -214,5 +214,66 @@ TEST(MessageCodecTest, TheIndexOfTheSendersConfigurationArrives) {
   EXPECT_EQ(DecodeMessage(Buffer::Copy(bytes)).value(), message);
 }
 
+TEST(EntryCodecTest, AppendingKeepsTheEarlierBytes) {
+  std::string bytes = "abc";
+  AppendEntry(&bytes, {.term = Term(2), .index = Index(2)});
+  EXPECT_EQ(Hex(bytes), "61626310021802");
+}
+
+TEST(ConfChangeCodecTest, RejectsTruncatedInputAndUnknownTypes) {
+  for (const char* hex : {"10", "1004", "10ffffffffffffffffff01"}) {
+    EXPECT_FALSE(DecodeConfChange(Bytes(hex)).ok()) << hex;
+  }
+}
+
+TEST(MessageCodecTest, PlacesExtensionsAndEnvelopesArrive) {
+  Message message = FullMessage();
+  message.snapshot->meta.conf_state.places.members[MemberId(1)] = {7, /*reserved=*/true};
+  message.extension = Buffer::Static("extension");
+  message.channel = 3;
+  message.payload = Buffer::Static("payload");
+  EXPECT_EQ(DecodeMessage(EncodeMessage(message).Flatten()).value(), message);
+}
+
+TEST(MessageCodecTest, PlacesMustBeValidAndFollowASnapshot) {
+  const auto decodes = [](std::string_view head, std::string_view places) {
+    std::string bytes = FromHex(head);
+    AppendBytesField(&bytes, 103, places);
+    return DecodeMessage(Buffer::Copy(bytes)).ok();
+  };
+  EXPECT_TRUE(decodes("4a00", R"({"places":[]})"));
+  EXPECT_FALSE(decodes("4a00", "{}"));
+  EXPECT_FALSE(decodes("", R"({"places":[]})"));
+}
+
+TEST(MessageCodecTest, AcceptsExactlyTheTypesThatEtcdSends) {
+  for (const uint64_t type : {18u, 19u, 22u, 23u, 24u, 256u + 3}) {
+    std::string bytes;
+    AppendVarintField(&bytes, 1, type);
+    EXPECT_EQ(DecodeMessage(Buffer::Copy(bytes)).ok(), type == 18 || type == 23) << type;
+  }
+}
+
+TEST(MessageCodecTest, ASnapshotThatOccursTwiceIsMerged) {
+  const Snapshot expected{.meta = {.index = Index(9)}, .data = Buffer::Static("x")};
+  EXPECT_EQ(DecodeMessage(Bytes("4a030a01784a0412021009")).value().snapshot, expected);
+}
+
+// In each pair, the second input has a valid occurrence of a field after a malformed one.
+TEST(MessageCodecTest, AMalformedPartIsRejectedAtAnyDepthWhateverFollowsIt) {
+  for (const char* hex : {"08", "18010801"}) {
+    EXPECT_FALSE(DecodeConfState(FromHex(hex)).ok()) << hex;
+  }
+  for (const char* hex : {"10", "0a01080a00"}) {
+    EXPECT_FALSE(DecodeSnapshotMeta(FromHex(hex)).ok()) << hex;
+  }
+  for (const char* hex : {"0a", "1201101200"}) {
+    EXPECT_FALSE(DecodeSnapshot(Bytes(hex)).ok()) << hex;
+  }
+  for (const char* hex : {"08", "3a01103a00"}) {
+    EXPECT_FALSE(DecodeMessage(Bytes(hex)).ok()) << hex;
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::raft

@@ -296,5 +296,159 @@ TEST(PlacesJsonTest, TheKeyPairedOfRelease040IsIgnored) {
       expected);
 }
 
+TEST(PlaceStateTest, NobodyDisputesAMemberThatIsNoVoter) {
+  EXPECT_EQ(FindDisputer({{kJudge, Recording({2, /*reserved=*/true})}}, kJudged), kNoMember);
+}
+
+TEST(PlaceStateTest, JsonWithAnUnknownStandingOrAWrongTypeIsMalformed) {
+  EXPECT_NE(PlaceStateFromJson(R"({"standing":2,"places":[]})"), std::nullopt);
+  EXPECT_EQ(PlaceStateFromJson(R"({"standing":3,"places":[]})"), std::nullopt);
+  EXPECT_EQ(PlaceStateFromJson(R"({"as_of":[],"places":[]})"), std::nullopt);
+}
+
+TEST(PlaceStateTest, AnotherDirectoryIsRecoveringUnlessItBelongsToTheOnlyVoter) {
+  const ConfState config{{kJudge}, {kJudged}, Recording({2}).places};
+  EXPECT_EQ(DescribeDirectory(config, Index(10), kJudge, 99, false), Directory{99});
+  EXPECT_EQ(DescribeDirectory(config, Index(10), kJudged, 99, false),
+            (Directory{99, Standing::kRecovering}));
+}
+
+TEST_F(PlacesTest, ALeaderThatBeginsARecoveryStepsDown) {
+  Start(Placed()).Lead();
+  core().BeginRecovery();
+  EXPECT_EQ(core().role(), Role::kFollower);
+}
+
+TEST_F(PlacesTest, AnAppendWithoutADirectoryDoesNotStopARecoveringMember) {
+  Start({.options = {.directory = kNew}}).core().BeginRecovery();
+  core().Step(CoreHarness::Append(2, 1, {}, {1}, 0));
+  EXPECT_EQ(core().TakeOutput().conflict, std::nullopt);
+}
+
+TEST_F(PlacesTest, ARecoveryLastsUntilTheStoreHasAppliedThePlace) {
+  Start(Placed({1, 2, 3}, kNew)).auto_apply = false;
+  core().BeginRecovery();
+  ReceivePlace({kNew, true});
+  ReceivePlace({kNew});
+  ASSERT_TRUE(core().ApplyConfChange(Index(2), *DecodeChangeOf(member_->committed.at(1))).ok());
+  core().AppliedTo(Index(1));
+  EXPECT_TRUE(core().recovering());
+  core().AppliedTo(Index(2));
+  EXPECT_FALSE(core().recovering());
+}
+
+TEST_F(PlacesTest, AVoteRequestStopsOnlyAMemberThatHasCertainlyLostItsPlace) {
+  // The member's configuration has the index 0.
+  const auto stops = [this](DirectoryId named, uint64_t as_of) {
+    Message request = CoreHarness::VoteRequest(2, 9, {});
+    request.context = Buffer::Static(kCampaignTransfer);
+    request.directory = {2, kPlaced, Index(as_of)};
+    request.to_directory = named;
+    core().Step(request);
+    return core().TakeOutput().conflict.has_value();
+  };
+  Start(Placed());
+  EXPECT_FALSE(stops(0, 5)) << "the request names no directory";
+  EXPECT_FALSE(stops(1, 5)) << "the request names this directory";
+  EXPECT_FALSE(stops(kNew, 0)) << "the candidate knows no more than this member";
+  EXPECT_TRUE(stops(kNew, 5));
+  Start(Placed({1, 2, 3}, kNew));
+  EXPECT_TRUE(stops(1, 0)) << "the member's own record agrees";
+  core().BeginRecovery();
+  EXPECT_FALSE(stops(1, 5)) << "the member knows of its loss";
+  Start({.options = {.directory = 1}});
+  EXPECT_FALSE(stops(kNew, 5)) << "the member has no record";
+  Start(Placed({1, 2, 3}, kNew)).auto_apply = false;
+  ReceivePlace({kNew, true});
+  EXPECT_FALSE(stops(1, 5)) << "the member's record is about to change";
+}
+
+TEST_F(PlacesTest, TheHolderGetsAVoteBeforeItKnowsThatItIsPlaced) {
+  Start(Placed());
+  EXPECT_TRUE(GrantsVoteTo({2, kUnrecorded}));
+}
+
+TEST_F(PlacesTest, AHeartbeatNamesTheDirectoryThatHasAcknowledgedItsCommitIndex) {
+  Start(Placed()).Lead();
+  Acknowledge(2, kSecond);
+  member_->Tick();
+  EXPECT_EQ(member_->Sent(kHeartbeat).at(0).to_directory, kSecond.id);
+}
+
+TEST_F(PlacesTest, TheCommitIndexIsTrustedIfEitherSideHasNoDirectory) {
+  for (const auto& [own, leader] : {std::pair(kNew, kEtcd), std::pair(DirectoryId{0}, kSecond)}) {
+    Start({.log = {1}, .term = 1, .options = {.directory = own}});
+    Message heartbeat = CoreHarness::Reply(kHeartbeat, 2, Term(1));
+    heartbeat.commit = Index(1);
+    heartbeat.to_directory = 1;
+    Receive(heartbeat, leader);
+    EXPECT_EQ(core().commit_index(), Index(1));
+  }
+}
+
+TEST_F(PlacesTest, TheFirstResponseOfADirectoryAnswersTheProbeThatWasSent) {
+  Start({.log = {1, 1}, .term = 1, .options = {.directory = 1}}).Lead();
+  Message rejection = CoreHarness::Acknowledge(2, Term(2), 2);
+  rejection.reject = true;
+  Receive(rejection, kSecond);
+  EXPECT_EQ(member_->Sent(kApp).back().entries.size(), 3u);
+}
+
+TEST_F(PlacesTest, ADirectoryWithoutThePlaceDoesNotKeepOutTheNextOne) {
+  Start(Placed()).Lead();
+  Acknowledge(2, kEmptied);
+  Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), {kNew + 1, kRecovering});
+  EXPECT_EQ(core().GetStatus().peers.at(1).match, Index(0));
+}
+
+TEST_F(PlacesTest, EarlierAcknowledgmentsCountOnceTheDirectoryReportsItsAssignment) {
+  CoreSetup setup = Placed();
+  setup.places.members[MemberId(2)] = {kNew, /*reserved=*/true};
+  Start(setup).Lead();
+  EXPECT_FALSE(Acknowledge(2, kEmptied));
+  Receive(CoreHarness::Reply(kHeartbeatResp, 2, Term(1)), {kNew, kPlaced, Index(1)});
+  EXPECT_EQ(core().commit_index(), Index(1));
+}
+
+TEST_F(PlacesTest, NoPlaceIsReservedForAFormerHolder) {
+  Start(Placed()).Lead();
+  Acknowledge(2, {kNew, kPlaced});
+  Acknowledge(3, kThird);
+  EXPECT_EQ(last(), Index(1));
+}
+
+TEST_F(PlacesTest, ALeaderWithoutADirectoryRecordsNoPlaces) {
+  Start({}).Lead();
+  Acknowledge(2, {2, kUnrecorded});
+  EXPECT_EQ(last(), Index(1));
+}
+
+TEST_F(PlacesTest, WithTwoVotersOnlyTheFirstRecordOfAVoterWaitsUntilItHasServed) {
+  CoreSetup setup = Placed({1, 2});
+  setup.learners = {3};
+  setup.options.has_served = [](MemberId) { return false; };
+  Start(setup).Lead();
+  Acknowledge(3, {3, kUnrecorded});
+  Acknowledge(2, kSecond);
+  Acknowledge(2, kSecond);
+  EXPECT_EQ(PlaceOf(2), Place{2});
+  EXPECT_EQ(PlaceOf(3), Place{3});
+}
+
+TEST_F(PlacesTest, ADisplacedVoterBlocksNoChangeThatKeepsTheVotersOrAMajorityOfHolders) {
+  for (const auto& [voters, type, id] :
+       {std::tuple(std::vector<uint64_t>{1, 2}, ConfChangeType::kAddLearnerNode, 4u),
+        std::tuple(std::vector<uint64_t>{1, 2, 3, 4}, ConfChangeType::kRemoveNode, 4u)}) {
+    Start(Placed(voters)).Campaign();
+    for (const MessageType grant : {kPreVoteResp, kVoteResp}) {
+      member_->Step(CoreHarness::Reply(grant, 2, Term(1)));
+      member_->Step(CoreHarness::Reply(grant, 3, Term(1)));
+    }
+    Acknowledge(2, kEmptied);
+    ProposeChange(type, id);
+    EXPECT_TRUE(member_->Sent(kApp).back().entries.at(0).is_conf_change()) << voters.size();
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::raft

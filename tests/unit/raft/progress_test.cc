@@ -112,5 +112,49 @@ TEST(InflightWindowDeathTest, AddingToAFullWindowAborts) {
   EXPECT_DEATH(window.Add(Index(2), 1), "full");
 }
 
+TEST(InflightWindowTest, ReportsTheBytesThatStillFit) {
+  InflightWindow window(3, 100);
+  window.Add(Index(1), 30);
+  EXPECT_EQ(window.bytes_free(), 70u);
+  window.Add(Index(2), 80);
+  EXPECT_EQ(window.bytes_free(), 0u);
+  window.FreeUpTo(Index(1));
+  EXPECT_EQ(window.bytes_free(), 20u);
+  window.Clear();
+  EXPECT_EQ(window.bytes_free(), 100u);
+  window.set_bytes_max(0);
+  EXPECT_EQ(window.bytes_free(), SIZE_MAX);
+}
+
+TEST(ProgressTest, ReplicationStartsAfterTheMatchAndForgetsTheProbe) {
+  Progress progress(Index(10), 3, 0);
+  progress.Sent(2, 10, Index(0));
+  progress.MaybeUpdate(Index(3));
+  progress.BecomeReplicate();
+  EXPECT_EQ(progress.next(), Index(4));
+  EXPECT_EQ(progress.previous(), Index(3));
+}
+
+TEST(ProgressTest, TheNextEntryFollowsBothTheSnapshotAndTheMatch) {
+  for (const auto& [snapshot, next] : {std::pair(10u, 11u), std::pair(2u, 5u)}) {
+    Progress progress = Replicating(4);
+    progress.BecomeSnapshot(Index(snapshot));
+    EXPECT_EQ(progress.next(), Index(next));
+  }
+}
+
+TEST(ProgressTest, AfterARejectionTheEntriesAndTheCommitIndexAreSentAgain) {
+  for (const bool probing : {false, true}) {
+    Progress progress = Replicating(4);
+    if (probing) {
+      progress.BecomeProbe();
+    }
+    progress.Sent(2, 10, Index(6));
+    ASSERT_TRUE(progress.MaybeDecrease(Index(6), Index(4)));
+    EXPECT_EQ(progress.next(), Index(5));
+    EXPECT_EQ(progress.commit_sent(), Index(4));
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::raft
