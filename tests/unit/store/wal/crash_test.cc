@@ -407,6 +407,13 @@ TEST_F(WalZeroingTest, SmallSyncsZeroOnlyALittleAhead) {
   EXPECT_EQ(ZeroedBy(100, 1000), 256);
 }
 
+TEST_F(WalZeroingTest, EachSegmentIsZeroedFromItsStart) {
+  Create(64 << 10);
+  ZeroedBy(1, 100);
+  ZeroedBy(1, 64 << 10);
+  EXPECT_EQ(ZeroedBy(1, 100), 60);
+}
+
 TEST_F(WalZeroingTest, LargeSyncsAreNotWrittenTwice) {
   Create(8 << 20);
   ZeroedBy(20, 100 << 10);

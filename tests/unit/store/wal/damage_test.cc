@@ -8,48 +8,13 @@
 #include "store/wal/wal.h"
 #include "tests/support/disk_fault.h"
 #include "tests/support/wal_records.h"
+#include "tests/unit/store/wal/sample_wal.h"
 
 namespace mainstay::wal {
 namespace {
 
 using ::testing::AllOf;
 using ::testing::HasSubstr;
-
-// A WAL on its own simulated disk. A segment holds four entries.
-struct SampleWal {
-  // Writes `count` entries from index `first` on. Their payloads consist of `fill`.
-  explicit SampleWal(uint64_t count, char fill = 'a', uint64_t first = 1, uint64_t member = 1) {
-    EXPECT_EQ(disk.MakeDirs("/m/wal"), Status());
-    writer = Writer::Create(disk, "/m/wal", {MemberId(member), ClusterId(2)}, options).value();
-    for (uint64_t index = first; index < first + count; ++index) {
-      const raft::Entry entry{Term(1), Index(index), raft::EntryType::kNormal,
-                              Buffer::Copy(std::string(1000, fill))};
-      EXPECT_EQ(writer->Append({&entry, 1}, std::nullopt), Status());
-      EXPECT_EQ(writer->Sync(), Status());
-    }
-  }
-
-  std::string Path(size_t segment) {
-    return "/m/wal/" + ListSegments(disk, "/m/wal").value().at(segment).name;
-  }
-  void CopySegmentFrom(SampleWal&& other, size_t segment) {
-    disk.SetContent(Path(segment), other.disk.Content(other.Path(segment)));
-  }
-  StatusOr<Recovered> Reopen(uint64_t after = 0) {
-    return Recover(disk, "/m/wal", Index(after), options);
-  }
-  // Returns the error of Recover(), and checks that the call has changed no file.
-  std::string RecoveryError() {
-    const auto before = testing::ContentsBelow(disk, "/m");
-    const Status status = Reopen().status();
-    EXPECT_TRUE(testing::ContentsBelow(disk, "/m") == before);
-    return status.ToString();
-  }
-
-  const LogOptions options{.segment_bytes = 4 << 10, .marks_dir = "/m"};
-  sim::Disk disk;
-  std::unique_ptr<Writer> writer;
-};
 
 TEST(WalDamageTest, AMeaninglessRecordIsReportedWithItsPlaceAndEarlierEntriesAreSalvaged) {
   const std::tuple<int64_t, std::string, const char*> cases[] = {

@@ -428,5 +428,15 @@ TEST_F(WalTest, RecoveryUsesTheLastCommittedSnapshotRecord) {
   EXPECT_EQ(found->snapshot.conf_state.voters.size(), 1u);
 }
 
+TEST_F(WalTest, ASyncFailsIfTheSegmentOrTheMarkWasRemoved) {
+  std::unique_ptr<Writer> writer = Make({.segment_bytes = 64 << 10, .marks_dir = dir_});
+  for (const std::string& path : {dir_ + kSyncedMarkFile, FirstSegmentPath()}) {
+    writer = Reopen().value().writer;
+    ASSERT_EQ(fs_.Remove(path), Status());
+    EXPECT_THAT(AppendAndSync(*writer, MakeEntry(1, 1, "x")).ToString(),
+                HasSubstr(path + " was removed or replaced"));
+  }
+}
+
 }  // namespace
 }  // namespace mainstay::wal
