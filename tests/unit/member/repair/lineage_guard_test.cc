@@ -1,212 +1,16 @@
-// Tests how a member gets its lineage ID, which peers it admits, and what it records for the rules
-// against a split. tests/sim/lineage_test.cc has whole restores.
+// Tests which peers a member admits. tests/sim/lineage_test.cc has whole restores.
 #include "member/repair/lineage_guard.h"
 
 #include <gmock/gmock.h>
 
-#include "tests/unit/member/repair/repair_fixture.h"
+#include "tests/unit/member/repair/lineage_fixture.h"
 
 namespace mainstay::member {
 namespace {
 
 using absl::IsFailedPrecondition;
 using absl::IsUnavailable;
-using std::chrono::seconds;
-using ::testing::ElementsAre;
 using ::testing::HasSubstr;
-using ::testing::IsEmpty;
-
-const Lineage kNewCluster{.start = LineageStart::kBootstrapped};
-const Lineage kFreshRestore{.start = LineageStart::kRestored};
-
-class LineageGuardTest : public RepairFixture {
- protected:
-  void Start(const StoredLineage& stored, Index commit = Index(0)) {
-    guard_.emplace(own_, stored, kOwnDirectory, commit);
-  }
-  void StartNew(const StoredLineage& stored = {kNewCluster}) {
-    List({Initial(1), Initial(2), Initial(3)});
-    Start(stored);
-  }
-  void StartRestored() { StartNew({.lineage = kFreshRestore, .unused = true}); }
-  void Pass(int count, bool ready = true) {
-    for (int second = 0; second < count; ++second) {
-      clock_.Advance(seconds(1));
-      guard_->Tick(clock_.Now(), ready);
-      Settle();
-    }
-  }
-  Status Admit(const LineageClaim& claim) {
-    return guard_->Admit(claim.member, EncodeClaim(claim));
-  }
-  Status AdmitEtcd(uint64_t id) { return guard_->Admit(MemberId(id), ""); }
-  bool Refuses(uint64_t id) { return guard_->Refuses(MemberId(id)); }
-  LineageClaim ClaimFor(uint64_t id) { return DecodeClaim(guard_->ClaimFor(MemberId(id))).value(); }
-  LineageClaim Respond(uint64_t id) { return DecodeClaim(guard_->Respond(MemberId(id))).value(); }
-  StoredLineage OnDisk() { return ReadLineage(disk_, own_.member_dir).value().value(); }
-  uint64_t OwnLineageId() { return guard_->lineage().id; }
-  double RefusedPeers() { return MetricValue(metrics_, "mainstay_history_refused_peers"); }
-
-  std::optional<LineageGuard> guard_;
-};
-
-// Returns the claim of a member with an empty data directory.
-LineageClaim EmptyClaimOf(uint64_t id) {
-  LineageClaim claim = ClaimOf(id, {});
-  claim.served = false;
-  return claim;
-}
-
-// ---- The lineage ID
-
-TEST_F(LineageGuardTest, TheFirstPublishEntryAloneGivesANewClusterItsId) {
-  StartNew();
-  EXPECT_TRUE(ClaimFor(1).awaits_id);
-  guard_->BeforePublishEntry("first");
-  EXPECT_EQ(OnDisk().lineage.id, LineageIdOfEntry("first"));
-  EXPECT_FALSE(ClaimFor(1).awaits_id);
-  guard_->BeforePublishEntry("second");
-  EXPECT_EQ(OwnLineageId(), LineageIdOfEntry("first"));
-  EXPECT_THAT(metrics_.RenderText(), HasSubstr(fmt::format("{:016x}", OwnLineageId())));
-}
-
-TEST_F(LineageGuardTest, AnEntryThatMayNotBeTheFirstGivesNoId) {
-  StartNew();
-  List({Initial(1), Initial(2)}, {MemberId(3)});
-  guard_->BeforePublishEntry("after a removal");
-  List({Served(1), Initial(2), Initial(3)});
-  guard_->BeforePublishEntry("after another member's");
-  EXPECT_EQ(OwnLineageId(), 0u);
-  EXPECT_THAT(metrics_.RenderText(), ::testing::Not(HasSubstr("mainstay_history_info")));
-}
-
-TEST_F(LineageGuardTest, AnInitialMemberOfATakenOverClusterCopiesItsRandomId) {
-  StartNew();
-  ASSERT_EQ(Admit(ClaimOf(1, {.id = 5})), Status());
-  guard_->BeforePublishEntry("first");
-  EXPECT_EQ(OwnLineageId(), 5u);
-}
-
-TEST_F(LineageGuardTest, AMemberThatStartsLateLearnsTheAncestorsFromItsPeer) {
-  StartNew();
-  ASSERT_EQ(Admit(ClaimOf(1, {LineageIdOfEntry("first"), 4, LineageStart::kRestored})), Status());
-  guard_->BeforePublishEntry("first");
-  EXPECT_TRUE(guard_->lineage().DescendsFrom(4));
-}
-
-TEST_F(LineageGuardTest, APeerOfAnotherLineageIsRefusedAsSoonAsTheIdIsKnown) {
-  StartNew();
-  ASSERT_EQ(Admit(ClaimOf(1, kTheirs)), Status());
-  guard_->BeforePublishEntry("first");
-  EXPECT_EQ(OwnLineageId(), LineageIdOfEntry("first"));
-  EXPECT_TRUE(Refuses(1));
-}
-
-TEST_F(LineageGuardTest, AJoiningMemberTakesTheLineageOfTheLeader) {
-  Start({});
-  ASSERT_EQ(Admit(ClaimOf(1, {})), Status());
-  ASSERT_EQ(Admit(ClaimOf(3, kTheirs)), Status());
-  Pass(1);
-  EXPECT_EQ(OwnLineageId(), 0u) << "there is no leader";
-  Elect(1);
-  Pass(1);
-  EXPECT_EQ(OwnLineageId(), 0u) << "the leader has no ID";
-  ASSERT_EQ(Admit(ClaimOf(1, kOurs)), Status());
-  Pass(1);
-  EXPECT_EQ(OnDisk().lineage.id, kOurs.id);
-  EXPECT_TRUE(Refuses(3));
-}
-
-TEST_F(LineageGuardTest, UnderAnEtcdLeaderTheIdComesFromAPeerThatHasOne) {
-  List({Served(1), Served(2), Served(3), Served(4)});
-  Start({});
-  Elect(1);
-  ASSERT_EQ(AdmitEtcd(1), Status());
-  ASSERT_EQ(Admit(ClaimOf(3, kOurs)), Status());
-  ASSERT_EQ(Admit(ClaimOf(4, {})), Status());
-  Pass(1);
-  EXPECT_EQ(OwnLineageId(), kOurs.id);
-}
-
-// The members have taken over from etcd. Member 1 still runs etcd, and member 4 has never started.
-class TakeoverIdTest : public LineageGuardTest {
- protected:
-  TakeoverIdTest() {
-    List({Served(1), Served(2), Served(3), Added(4)});
-    servers_[1] = {};
-    servers_[3].claim = ClaimOf(3, {});
-    Start({});
-  }
-  bool GeneratesAnId(bool ready = true) {
-    Pass(3, ready);
-    return OwnLineageId() != 0;
-  }
-};
-
-TEST_F(TakeoverIdTest, TheLowestMainstayMemberGeneratesTheIdOnceItIsReady) {
-  EXPECT_FALSE(GeneratesAnId(/*ready=*/false));
-  EXPECT_TRUE(GeneratesAnId());
-  EXPECT_EQ(OnDisk().lineage.id, OwnLineageId());
-  servers_.requests.clear();
-  Pass(3);
-  EXPECT_THAT(servers_.requests, IsEmpty());
-}
-
-TEST_F(TakeoverIdTest, NoIdIsGeneratedWhileAnotherMemberMayHaveOrGenerateOne) {
-  servers_[1].claim = ClaimOf(1, {});
-  EXPECT_FALSE(GeneratesAnId()) << "a lower member runs Mainstay";
-  servers_.Silence(1);
-  EXPECT_FALSE(GeneratesAnId()) << "a member is silent";
-  servers_[1] = {};
-  servers_[3].claim->awaits_id = true;
-  EXPECT_FALSE(GeneratesAnId()) << "a member will compute one";
-  servers_[3].claim = ClaimOf(3, kOurs);
-  EXPECT_FALSE(GeneratesAnId()) << "a member has one";
-}
-
-TEST_F(TakeoverIdTest, AMemberWithAFaultyStoreGeneratesNoId) {
-  shared_.repair.Advance(RepairEvent::kStoreUnreadable);
-  EXPECT_FALSE(GeneratesAnId());
-}
-
-TEST_F(TakeoverIdTest, APeerThatHasAskedIsAskedTooAlthoughItIsNotListed) {
-  Respond(5);
-  EXPECT_FALSE(GeneratesAnId());
-  servers_[5].claim = EmptyClaimOf(5);
-  EXPECT_TRUE(GeneratesAnId());
-}
-
-TEST_F(TakeoverIdTest, ALowerMemberThatSwitchesToMainstayDuringTheInquiryPreventsTheId) {
-  guard_->Tick(clock_.Now(), /*ready=*/true);
-  Respond(1);
-  Settle();
-  EXPECT_EQ(OwnLineageId(), 0u);
-  EXPECT_TRUE(GeneratesAnId()) << "it has gone back to etcd";
-}
-
-TEST_F(TakeoverIdTest, QuestionsOfOtherCallersDoNotPreventTheId) {
-  guard_->Tick(clock_.Now(), /*ready=*/true);
-  Respond(0);
-  Respond(3);
-  Settle();
-  EXPECT_NE(OwnLineageId(), 0u);
-}
-
-TEST_F(TakeoverIdTest, ASlowPeerHasOnlyOneRequestOfEachTypeInFlight) {
-  servers_.connected = {3};
-  guard_->Tick(clock_.Now(), /*ready=*/true);
-  Settle();
-  ASSERT_NE(OwnLineageId(), 0u);
-  ASSERT_TRUE(IsFailedPrecondition(Admit(ClaimOf(1, kTheirs))));
-  servers_.requests.clear();
-  for (int second = 0; second < 3; ++second) {
-    clock_.Advance(seconds(1));
-    guard_->Tick(clock_.Now(), /*ready=*/true);
-  }
-  EXPECT_EQ(servers_.Asked(3, transport::kLineageRoute), 1);
-  EXPECT_EQ(servers_.Asked(3, transport::kMembersRoute), 1);
-  EXPECT_EQ(servers_.Asked(3, transport::kProcessRoute), 1);
-}
 
 // ---- Restored members
 
@@ -238,6 +42,36 @@ TEST_F(LineageGuardTest, AnOldMemberStaysRefusedWhileTheRestoredOneAwaitsItsId) 
   EXPECT_EQ(Admit(EmptyClaimOf(1)), Status());
 }
 
+TEST_F(LineageGuardTest, AnIdDecidesAboutAPeerThatWasRefusedBeforeIt) {
+  StartRestored();
+  LineageClaim peer = ClaimOf(1, kOurs);
+  peer.receiver = Service::kServed;
+  ASSERT_FALSE(Admit(peer).ok());
+  ASSERT_EQ(Admit(ClaimOf(3, {.id = kOurs.id})), Status());
+  guard_->BeforePublishEntry("first");
+  ASSERT_EQ(OwnLineageId(), kOurs.id);
+  EXPECT_FALSE(Refuses(1));
+}
+
+TEST_F(LineageGuardTest, ARefusedPeerWithoutAnIdStaysRefusedUntilItSpeaksAgain) {
+  StartRestored();
+  LineageClaim old = EmptyClaimOf(1);
+  old.receiver = Service::kServed;
+  ASSERT_FALSE(Admit(old).ok());
+  guard_->BeforePublishEntry("first");
+  Pass(2);
+  EXPECT_TRUE(Refuses(1));
+}
+
+TEST_F(LineageGuardTest, AMemberThatWasNotRestoredHoldsNoEarlierConflictAgainstAPeer) {
+  Start({});
+  LineageClaim peer = ClaimOf(1, kOurs);
+  peer.receiver = Service::kNever;
+  ASSERT_FALSE(Admit(peer).ok());
+  peer.receiver = Service::kServed;
+  EXPECT_EQ(Admit(peer), Status());
+}
+
 TEST_F(LineageGuardTest, TheAdviceDependsOnWhichMemberIsAnUnusedRestore) {
   Lineage restore = kFreshRestore;
   restore.origin = "one snapshot";
@@ -257,7 +91,7 @@ TEST_F(LineageGuardTest, TheAdviceDependsOnWhichMemberIsAnUnusedRestore) {
 TEST_F(LineageGuardTest, ARestoredMemberJudgesEtcdPeersByTheirMemberLists) {
   StartRestored();
   servers_[1].members = {Initial(1), Initial(2), Initial(3)};
-  servers_[3].members = {Served(1), Served(2), Served(3)};
+  servers_[3].members = {Initial(1), Served(2), Served(3)};
   servers_[4].members = {Served(1), Served(4)};
   for (const uint64_t id : {1u, 3u, 4u, 5u}) {
     EXPECT_TRUE(IsUnavailable(AdmitEtcd(id)));
@@ -283,6 +117,63 @@ TEST_F(LineageGuardTest, OnlyATrustedPeerCanVouchForAMemberThatJoinedUnseen) {
   servers_[1].members.back() = Served(4);
   Pass(1);
   EXPECT_FALSE(Refuses(4));
+}
+
+TEST_F(LineageGuardTest, AStrangerARefusedMemberAndAnUnjudgedOneCannotVouch) {
+  Start({kOurs});
+  const MemberList members{Served(2), Served(4)};
+  servers_[4].members = members;
+  servers_[3] = {.members = members, .status_without_claim = kHttpUnavailable};
+  servers_.Run({1}, members, kTheirs);
+  servers_.Run({5}, members, kOurs);
+  ASSERT_EQ(Admit(ClaimOf(1, kOurs)), Status()) << "its address is taken over afterward";
+  ASSERT_EQ(Admit(ClaimOf(5, kOurs)), Status());
+  ASSERT_TRUE(IsUnavailable(AdmitEtcd(4)));
+  Pass(2);
+  EXPECT_TRUE(Refuses(4));
+}
+
+TEST_F(LineageGuardTest, AFirstPeerCanVouchWhileTheOwnListIsOld) {
+  StartNew({.lineage = kOurs, .first_peers = std::set{MemberId(1)}});
+  servers_.Run({1}, {Served(1), Served(2), Served(3)}, kOurs);
+  servers_[3].members = servers_[1].members;
+  ASSERT_TRUE(IsUnavailable(AdmitEtcd(3)));
+  Pass(2);
+  EXPECT_FALSE(Refuses(3));
+}
+
+TEST_F(LineageGuardTest, AStrangerStaysVouchedForOnceItWasAdmittedAsTheLeader) {
+  Start({kOurs});
+  Elect(7);
+  ASSERT_EQ(Admit(ClaimOf(7, {})), Status());
+  Elect(1);
+  EXPECT_EQ(Admit(ClaimOf(7, {})), Status());
+  EXPECT_EQ(ClaimFor(7).receiver, Service::kUnknown);
+  Elect(8);
+  ASSERT_FALSE(Admit(ClaimOf(8, kTheirs)).ok());
+  Elect(1);
+  EXPECT_EQ(ClaimFor(8).receiver, Service::kNever);
+}
+
+TEST_F(LineageGuardTest, AVouchedPeerIsNotRefusedForAClaimThatHasBecomeOutdated) {
+  List({Served(1), Initial(2), Served(3)});
+  Start({kOurs});
+  LineageClaim peer = ClaimOf(1, {});
+  peer.receiver = Service::kNever;
+  ASSERT_EQ(Admit(peer), Status());
+  List({Served(1), Served(2), Served(3)});
+  Pass(1);
+  EXPECT_FALSE(Refuses(1));
+}
+
+TEST_F(LineageGuardTest, AListWithoutAQuorumCountsOnlyInAProcessThatHasSeenTheClusterBegin) {
+  StartNew();
+  EXPECT_EQ(ClaimFor(1).receiver, Service::kUnknown);
+  guard_->MayPublish();
+  EXPECT_EQ(ClaimFor(1).receiver, Service::kNever);
+  Start({kOurs});
+  guard_->MayPublish();
+  EXPECT_EQ(ClaimFor(1).receiver, Service::kUnknown);
 }
 
 TEST_F(LineageGuardTest, AClaimSaysNeverOnlyOfAPeerThatCouldHoldOlderData) {
@@ -334,6 +225,12 @@ TEST_F(LineageGuardTest, APeerThatOnlyTheMemberListCanJudgeWaitsForTheReplay) {
   EXPECT_EQ(AdmitEtcd(1), Status());
 }
 
+TEST_F(LineageGuardTest, ThePeersIdAloneDoesNotSpareItTheWaitForTheReplay) {
+  List({Initial(1), Initial(2), Initial(3)});
+  Start({}, /*commit=*/Index(10));
+  EXPECT_TRUE(IsUnavailable(Admit(ClaimOf(1, kOurs))));
+}
+
 TEST_F(LineageGuardTest, ARecoveringMemberSaysSoAndDoesNotWaitForAReplay) {
   Start({kOurs}, /*commit=*/Index(10));
   shared_.revision = 40;
@@ -368,6 +265,47 @@ TEST_F(LineageGuardTest, ARefusedPeerIsAskedEachSecondUntilItHasBeenEmptied) {
   EXPECT_EQ(RefusedPeers(), 0);
 }
 
+TEST_F(LineageGuardTest, ANewRefusalIsCheckedAtOnceAndEndsIfEtcdRespondsThere) {
+  Start({kOurs});
+  Pass(1);
+  probes::Wakeups timer(shared_.timer);
+  ASSERT_FALSE(Admit(ClaimOf(1, kTheirs)).ok());
+  EXPECT_TRUE(timer.Take());
+  servers_[1] = {};
+  Tick();
+  EXPECT_FALSE(Refuses(1));
+}
+
+TEST_F(LineageGuardTest, CheckingARefusalLeavesTheOtherPeersAsTheyAre) {
+  StartRestored();
+  ASSERT_TRUE(IsUnavailable(AdmitEtcd(4)));
+  servers_.Run({1}, {Initial(1), Initial(2), Initial(3)}, kFreshRestore);
+  servers_[1].claim->outlived = {"0000000000000005"};
+  Respond(3);
+  Pass(1, /*ready=*/false);
+  EXPECT_TRUE(guard_->Outlives(5, /*serving=*/false)) << "a member list replaces no claim";
+  EXPECT_FALSE(Refuses(3));
+}
+
+TEST_F(LineageGuardTest, ARefusalNamesBothLineagesAndBlamesNoRestoreThatDidNotHappen) {
+  List({Served(1), Served(2), Added(4)});
+  Start({kOurs});
+  const std::string refusal(Message(Admit(ClaimOf(4, kTheirs))));
+  EXPECT_THAT(refusal, HasSubstr("members m2 (2) and 4 belong"));
+  EXPECT_THAT(refusal, HasSubstr("The second has lineage 0000000000000008"));
+  EXPECT_THAT(std::string(Message(Admit(ClaimOf(5, kNewCluster)))), HasSubstr("was left out"));
+}
+
+TEST_F(LineageGuardTest, ARefusalIsLoggedOnceForEachMemberAndOnceForAllStrangers) {
+  const probes::Log log;
+  Start({kOurs});
+  for (const uint64_t id : {5u, 6u, 7u, 1u, 3u, 1u}) {
+    ASSERT_FALSE(Admit(ClaimOf(id, kTheirs)).ok());
+  }
+  EXPECT_EQ(log.Count("refusing a member of another lineage"), 3);
+  EXPECT_EQ(log.Count("and m3 (3) belong"), 1);
+}
+
 TEST_F(LineageGuardTest, AMalformedClaimIsRefused) {
   Start({kOurs});
   EXPECT_TRUE(IsFailedPrecondition(guard_->Admit(MemberId(1), "{}")));
@@ -384,6 +322,25 @@ TEST_F(LineageGuardTest, AnImpostorDoesNotCutOffAConnectedMember) {
   EXPECT_TRUE(Refuses(1));
 }
 
+TEST_F(LineageGuardTest, AConnectionProtectsNeitherAnUnvouchedNorARefusedPeer) {
+  StartNew({kOurs});
+  servers_.connected = {1};
+  ASSERT_EQ(Admit(ClaimOf(1, kOurs)), Status());
+  ASSERT_FALSE(Admit(ClaimOf(1, kTheirs)).ok());
+  EXPECT_TRUE(Refuses(1));
+  LineageClaim restarted = ClaimOf(1, kOurs);
+  restarted.process = "second";
+  EXPECT_EQ(Admit(restarted), Status());
+}
+
+TEST_F(LineageGuardTest, AConnectedMemberMaySwitchBetweenEtcdAndMainstay) {
+  Start({kOurs});
+  servers_.connected = {1};
+  EXPECT_EQ(AdmitEtcd(1), Status());
+  EXPECT_EQ(Admit(ClaimOf(1, kOurs)), Status());
+  EXPECT_EQ(AdmitEtcd(1), Status());
+}
+
 TEST_F(LineageGuardTest, OnlyAnotherIdAtAMembersAddressGetsThatMemberRefused) {
   Start({kOurs});
   guard_->OnOtherLineage(MemberId(4), {});
@@ -391,7 +348,17 @@ TEST_F(LineageGuardTest, OnlyAnotherIdAtAMembersAddressGetsThatMemberRefused) {
   EXPECT_EQ(RefusedPeers(), 0);
   guard_->OnOtherLineage(MemberId(1), kTheirs);
   EXPECT_TRUE(Refuses(1));
+  guard_->OnOtherLineage(MemberId(1), kOurs);
+  EXPECT_TRUE(Refuses(1));
   EXPECT_EQ(AdmitEtcd(1), Status()) << "the member has since been replaced by etcd";
+}
+
+TEST_F(LineageGuardTest, AMemberWithoutAnIdDoesNotTakeOneFromAServerThatHasTurnedItAway) {
+  Start({});
+  Elect(1);
+  guard_->OnOtherLineage(MemberId(1), kTheirs);
+  Pass(1);
+  EXPECT_EQ(OwnLineageId(), 0u);
 }
 
 TEST_F(LineageGuardTest, TheOnlyVoterAdmitsNoServerThatItHasNeverListed) {
@@ -417,6 +384,24 @@ TEST_F(LineageGuardTest, AFounderAdmitsNoStrangerBeforeItHasServed) {
   EXPECT_FALSE(guard_->IsFounding());
 }
 
+TEST_F(LineageGuardTest, OnlyANewClusterOfOneMemberIsBeingFounded) {
+  options_.initial_cluster.resize(3);
+  StartNew();
+  EXPECT_FALSE(guard_->IsFounding());
+  options_.initial_cluster.resize(1);
+  StartRestored();
+  EXPECT_FALSE(guard_->IsFounding());
+  StartNew();
+  EXPECT_EQ(Admit(EmptyClaimOf(5)), Status()) << "its list shows that the cluster has grown";
+}
+
+TEST_F(LineageGuardTest, TheOnlyMemberOfATakenOverClusterAdmitsAnUnlistedEtcdServer) {
+  List({Served(2)});
+  Start({});
+  Elect(2);
+  EXPECT_EQ(AdmitEtcd(5), Status());
+}
+
 TEST_F(LineageGuardTest, StrangersAreLimitedAndForgottenButMembersAreNot) {
   Start({kOurs});
   ASSERT_FALSE(Admit(ClaimOf(1, kTheirs)).ok());
@@ -425,6 +410,8 @@ TEST_F(LineageGuardTest, StrangersAreLimitedAndForgottenButMembersAreNot) {
   }
   ASSERT_FALSE(Admit(ClaimOf(199, kTheirs)).ok());
   EXPECT_EQ(RefusedPeers(), 64 + 3);
+  Respond(200);
+  EXPECT_EQ(RefusedPeers(), 64 + 2) << "a stranger that only asks has displaced a refused one";
   Pass(60);
   EXPECT_TRUE(Refuses(199));
   Pass(1);
@@ -443,6 +430,7 @@ TEST_F(LineageGuardTest, ASnapshotMayLowerTheRevisionOnlyWithinTheLineage) {
   EXPECT_TRUE(offer(10, 49)) << "Raft ignores this snapshot";
   EXPECT_FALSE(offer(11, 49));
   EXPECT_TRUE(Refuses(1));
+  guard_->OnOtherLineage(MemberId(1), kTheirs);
   EXPECT_FALSE(AdmitEtcd(1).ok());
   EXPECT_FALSE(Admit(ClaimOf(1, {})).ok());
   EXPECT_EQ(Admit(EmptyClaimOf(1)), Status());
@@ -453,228 +441,14 @@ TEST_F(LineageGuardTest, ASnapshotMayLowerTheRevisionOnlyWithinTheLineage) {
   EXPECT_EQ(guard_->AdmitSnapshot(MemberId(3), Index(11), 49), Status());
 }
 
-TEST_F(LineageGuardTest, TwoMissingIdsDoNotExcuseASnapshotWithALowerRevision) {
+TEST_F(LineageGuardTest, AMissingIdDoesNotExcuseASnapshotWithALowerRevision) {
   Start({});
   shared_.revision = 50;
-  ASSERT_EQ(Admit(ClaimOf(1, {})), Status());
-  EXPECT_FALSE(guard_->AdmitSnapshot(MemberId(1), Index(11), 49).ok());
-  EXPECT_FALSE(Admit(ClaimOf(1, {})).ok());
-}
-
-// ---- Two processes of one member
-
-class SecondProcessTest : public LineageGuardTest {
- protected:
-  SecondProcessTest() {
-    Start({kOurs});
-    servers_.connected = {1};
-    second_.process = "second";
-    EXPECT_EQ(Admit(first_), Status());
-    Pass(1);
-    EXPECT_TRUE(IsUnavailable(Admit(second_)));
+  for (const LineageClaim& peer : {ClaimOf(1, {}), ClaimOf(3, kOurs)}) {
+    ASSERT_EQ(Admit(peer), Status());
+    EXPECT_FALSE(guard_->AdmitSnapshot(peer.member, Index(11), 49).ok());
+    EXPECT_FALSE(Admit(peer).ok());
   }
-  // Lets the guard find `claim` at the member's address, without waiting for its next round.
-  void FindAtTheAddress(const LineageClaim& claim) {
-    servers_[1].claim = claim;
-    guard_->Tick(clock_.Now(), /*ready=*/true);
-    Settle();
-  }
-
-  const LineageClaim first_ = ClaimOf(1, kOurs);
-  LineageClaim second_ = first_;
-};
-
-TEST_F(SecondProcessTest, IsRefusedIfTheFirstRespondsAtTheAddress) {
-  FindAtTheAddress(first_);
-  EXPECT_TRUE(IsFailedPrecondition(Admit(second_)));
-  EXPECT_EQ(Admit(first_), Status());
-  EXPECT_THAT(Respond(1).copies, ElementsAre("second"));
-  servers_.connected = {};
-  EXPECT_EQ(Admit(second_), Status());
-  EXPECT_THAT(Respond(1).copies, IsEmpty());
-}
-
-TEST_F(SecondProcessTest, IsTheRestartedMemberIfItRespondsThereItself) {
-  FindAtTheAddress(second_);
-  EXPECT_EQ(Admit(second_), Status());
-  EXPECT_THAT(Respond(1).copies, IsEmpty());
-}
-
-TEST_F(SecondProcessTest, StaysUndecidedIfAnotherMemberRespondsThere) {
-  FindAtTheAddress(ClaimOf(3, kOurs));
-  EXPECT_TRUE(IsUnavailable(Admit(second_)));
-}
-
-// ---- The facts for the rules against a split
-
-TEST_F(LineageGuardTest, AMemberOfTheFirstQuorumIsAFounderUntilItMoves) {
-  StartNew();
-  ASSERT_TRUE(guard_->MayPublish());
-  guard_->BeforePublishEntry("of member 1");
-  List({Served(1), Served(2), Initial(3)});
-  guard_->BeforePublishEntry("of member 3");
-  List({Served(1), Served(2), Served(3)});
-  Pass(2);
-  EXPECT_TRUE(OnDisk().founded);
-  EXPECT_TRUE(ClaimFor(1).founded);
-  EXPECT_THAT(OnDisk().served_at, ElementsAre("http://h2"));
-  List({Served(1), MovedTo(6, Served(2)), Served(3)});
-  Pass(1, /*ready=*/false);
-  EXPECT_TRUE(guard_->HasFounded()) << "the list may come from the replay of the WAL";
-  Pass(1);
-  EXPECT_FALSE(OnDisk().founded);
-  EXPECT_THAT(OnDisk().served_at, ElementsAre("http://h6"));
-}
-
-class NoFounderTest : public LineageGuardTest {
- protected:
-  bool IsFounderAfterPublishingIn(const MemberList& members, std::set<MemberId> removed = {}) {
-    EXPECT_TRUE(guard_->MayPublish());
-    Pass(1, /*ready=*/false);
-    List(members, std::move(removed));
-    Pass(1);
-    return guard_->HasFounded();
-  }
-};
-
-TEST_F(NoFounderTest, IsAMemberThatServesAfterTheFirstQuorum) {
-  StartNew();
-  EXPECT_FALSE(IsFounderAfterPublishingIn({Served(1), Served(2), Served(3)}));
-}
-
-TEST_F(NoFounderTest, IsAMemberThatServesAfterARemoval) {
-  StartNew();
-  EXPECT_FALSE(IsFounderAfterPublishingIn({Served(1), Served(2)}, {MemberId(3)}));
-}
-
-TEST_F(NoFounderTest, IsAnEmptiedMember) {
-  StartNew();
-  List({Served(1), Served(2), Initial(3)});
-  EXPECT_FALSE(IsFounderAfterPublishingIn({Served(1), Served(2), Initial(3)}));
-}
-
-TEST_F(NoFounderTest, IsAMemberThatJoins) {
-  List({Served(1), Added(2)});
-  Start({});
-  EXPECT_FALSE(IsFounderAfterPublishingIn({Served(1), Served(2)}));
-}
-
-TEST_F(LineageGuardTest, AnAddressGoesOnRecordOnlyOnceItsMemberHasRespondedThere) {
-  List({Served(1), Served(2), Served(3), Served(4), Served(5), Served(6), Served(7)});
-  Start({kOurs});
-  servers_.Run({1, 7}, {}, kOurs);
-  servers_[3] = {};
-  servers_[4].claim = ClaimOf(1, kOurs);
-  servers_[5].claim = ClaimOf(5, kTheirs);
-  servers_.connected = {1, 3, 4, 5, 6};
-  Pass(2);
-  for (uint64_t id = 1; id <= 7; ++id) {
-    EXPECT_EQ(OnDisk().lineage.HasServedAt(UrlOfServer(id)), id == 1 || id == 3) << id;
-  }
-  EXPECT_EQ(servers_.Asked(1, transport::kProcessRoute), 1);
-}
-
-TEST_F(LineageGuardTest, AResponseFromBeforeAMoveDoesNotPutAnAddressOnRecord) {
-  Start({kOurs});
-  servers_.Run({1}, {}, kOurs);
-  servers_.connected = {1};
-  guard_->Tick(clock_.Now(), /*ready=*/true);
-  List({MovedTo(6, Served(1)), Served(2), Served(3)});
-  Settle();
-  EXPECT_THAT(guard_->lineage().addresses, IsEmpty());
-}
-
-TEST_F(LineageGuardTest, AddressesAreLearnedOnlyFromPeersOfTheSameLineage) {
-  Start({kOurs});
-  const auto report = [&](uint64_t id, Lineage lineage) {
-    lineage.RecordServiceAt(UrlOfServer(10 + id));
-    return Admit(ClaimOf(id, lineage));
-  };
-  ASSERT_EQ(report(1, kOurs), Status());
-  ASSERT_EQ(report(3, {}), Status());
-  ASSERT_FALSE(report(4, kTheirs).ok());
-  Pass(1);
-  EXPECT_TRUE(guard_->lineage().HasServedAt("http://h11"));
-  EXPECT_EQ(guard_->lineage().addresses.size(), 1u);
-}
-
-TEST_F(LineageGuardTest, TheLatestOutlivedLineagesAreRememberedAndSharedWithPeers) {
-  Start({kOurs});
-  EXPECT_FALSE(guard_->Outlives(100, /*serving=*/false));
-  for (uint64_t id = 100; id <= 116; ++id) {
-    EXPECT_TRUE(guard_->Outlives(id, /*serving=*/true));
-    EXPECT_TRUE(guard_->Outlives(id, /*serving=*/true));
-  }
-  EXPECT_FALSE(guard_->Outlives(100, /*serving=*/false));
-  EXPECT_TRUE(guard_->Outlives(101, /*serving=*/false));
-  EXPECT_EQ(ClaimFor(1).outlived.size(), 16u);
-
-  LineageClaim peer = ClaimOf(1, kTheirs);
-  peer.outlived = {"0000000000000005"};
-  ASSERT_FALSE(Admit(peer).ok());
-  ASSERT_EQ(AdmitEtcd(3), Status());
-  EXPECT_FALSE(guard_->Outlives(5, /*serving=*/false));
-  peer.lineage = kOurs;
-  ASSERT_EQ(Admit(peer), Status());
-  EXPECT_TRUE(guard_->Outlives(5, /*serving=*/false));
-  EXPECT_FALSE(guard_->Outlives(6, /*serving=*/false));
-}
-
-// ---- Claims
-
-// Returns true if the two claims conflict, which must not depend on their order.
-bool Conflict(const LineageClaim& a, const LineageClaim& b) {
-  EXPECT_EQ(LineageConflict(a, b), LineageConflict(b, a));
-  return !LineageConflict(a, b).empty();
-}
-
-TEST(LineageClaimTest, WithoutIdsOnlyKnownDifferencesOfTheFirstDataConflict) {
-  EXPECT_TRUE(Conflict({{.origin = "a"}}, {{.origin = "b"}}));
-  EXPECT_FALSE(Conflict({{.origin = "a"}}, {{.origin = "a"}}));
-  EXPECT_FALSE(Conflict({{.origin = "a"}}, {kOurs}));
-  EXPECT_TRUE(Conflict({{.first_revision = 1}}, {{.first_revision = 2}}));
-  EXPECT_FALSE(Conflict({{.id = 7, .origin = "a"}}, {{.id = 7, .origin = "b"}}));
-}
-
-TEST(LineageClaimTest, AMemberBelowTheFirstRevisionConflictsOnlyIfItHasServed) {
-  const LineageClaim restored{{.first_revision = 100}};
-  EXPECT_TRUE(Conflict(restored, {.lineage = {}, .served = true, .revision = 99}));
-  EXPECT_FALSE(Conflict(restored, {.lineage = {}, .served = true, .revision = 100}));
-  EXPECT_FALSE(Conflict(restored, {.lineage = {}, .served = false, .revision = 99}));
-  EXPECT_FALSE(Conflict(restored, {.lineage = {}, .served = true, .revision = 0}))
-      << "the revision of etcd and of a faulty store is unknown";
-}
-
-TEST(LineageClaimTest, UnseenServiceConflictsUnlessBothBeganWithTheSameData) {
-  const auto conflict = [](const Lineage& witness, const Lineage& suspect) {
-    return Conflict({.lineage = witness, .receiver = Service::kNever},
-                    {.lineage = suspect, .served = true});
-  };
-  const Lineage restore{.start = LineageStart::kRestored, .origin = "a"};
-  EXPECT_FALSE(conflict(restore, restore));
-  EXPECT_TRUE(conflict(restore, kFreshRestore));
-  EXPECT_TRUE(conflict(kFreshRestore, kFreshRestore));
-  EXPECT_TRUE(conflict(restore, {.start = LineageStart::kForced, .origin = "a"}));
-  EXPECT_TRUE(conflict({.origin = "a"}, {.origin = "a"}));
-}
-
-TEST(LineageClaimTest, CopiesAreOtherProcessesOfOneMemberOnOneKnownDirectory) {
-  const auto of = [](uint64_t member, raft::DirectoryId directory, const char* process) {
-    return LineageClaim{
-        .lineage = {}, .member = MemberId(member), .directory = directory, .process = process};
-  };
-  EXPECT_TRUE(AreCopies(of(1, 5, "a"), of(1, 5, "b")));
-  EXPECT_FALSE(AreCopies(of(1, 5, "a"), of(1, 5, "a")));
-  EXPECT_FALSE(AreCopies(of(1, 5, "a"), of(1, 6, "b")));
-  EXPECT_FALSE(AreCopies(of(1, 5, "a"), of(2, 5, "b")));
-  EXPECT_FALSE(AreCopies(of(1, 0, "a"), of(1, 0, "b")));
-}
-
-TEST(LineageClaimTest, AClaimMayHave16Kibibytes) {
-  std::string text = EncodeClaim(ClaimOf(1, kOurs));
-  text.resize(16 << 10, ' ');
-  EXPECT_TRUE(DecodeClaim(text));
-  EXPECT_FALSE(DecodeClaim(text + ' '));
 }
 
 }  // namespace

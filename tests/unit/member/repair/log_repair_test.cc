@@ -93,6 +93,27 @@ TEST_F(LogRepairTest, AnEmptiedMemberThatCannotRecordItsLossStops) {
   EXPECT_FALSE(fatal_.ok());
 }
 
+TEST_F(LogRepairTest, AFullPoolOnlyPostponesTheRecordOfTheLoss) {
+  struct FullPool : WorkPool {
+    bool TrySubmit(absl::AnyInvocable<void()>) override { return false; }
+  } full;
+  const Context busy{options_, clock_,  disk_,    random_,  metrics_, full,     full,
+                     peers_,   shared_, mailbox_, cluster_, kOwnId,   "/member"};
+  repair_.emplace(busy, Status(), log_, std::vector<std::string>());
+  EXPECT_FALSE(AdmitsAfterAnInquiry());
+  Settle();
+  EXPECT_EQ(servers_.requests.size(), 2u);
+  EXPECT_EQ(fatal_, Status());
+}
+
+TEST_F(LogRepairTest, AMemberThatBeginsToServeDuringTheInquiryHasLostNothing) {
+  Start();
+  ASSERT_FALSE(Admits(MessageType::kHeartbeat));
+  shared_.applied_term = 2;
+  Settle();
+  EXPECT_FALSE(IsMarked());
+}
+
 TEST_F(LogRepairTest, ANewMemberFollowsTheFirstLeaderWithoutAsking) {
   Start();
   EXPECT_TRUE(Admits(MessageType::kVote, 1, /*log_term=*/1, /*term=*/2));
@@ -140,6 +161,22 @@ TEST_F(LogRepairTest, AMoveThatShowsOnlyAfterCatchingUpStopsTheOldHost) {
   Tick();
   EXPECT_FALSE(fatal_.ok());
   EXPECT_TRUE(IsMarked());
+}
+
+TEST_F(LogRepairTest, AMemberThatHasNeverServedHasNoOldHost) {
+  Start();
+  servers_[1].members[1] = MovedTo(6, Initial(2));
+  EXPECT_TRUE(AdmitsAfterAnInquiry());
+}
+
+TEST_F(LogRepairTest, AMemberThatWasRemovedWhileItCaughtUpHasNotMoved) {
+  Start();
+  ASSERT_TRUE(AdmitsAfterAnInquiry());
+  List({Served(1), Served(3)}, {kOwnId});
+  shared_.repair.Advance(RepairEvent::kLogCaughtUp);
+  Tick();
+  EXPECT_EQ(fatal_, Status());
+  EXPECT_FALSE(IsMarked());
 }
 
 TEST_F(LogRepairTest, AMovedMemberWithOutdatedFlagsKnowsItsAddressFromItsDirectory) {

@@ -73,6 +73,7 @@ struct FakeServer {
   bool reads = false;                   // True if it completes a linearizable read.
   int give_way_status = kHttpNotFound;
   ClusterId cluster_id = kSharedClusterId;
+  int status_without_claim = kHttpNotFound;
 };
 
 // The servers, as both the peer transport and a PeerGetter reach them.
@@ -109,7 +110,7 @@ class FakeServers : public testing::SilentPeers {
     } else if (server.claim) {
       response.body = EncodeClaim(*server.claim);
     } else {
-      response.status = kHttpNotFound;
+      response.status = server.status_without_claim;
     }
     return response;
   }

@@ -5,6 +5,7 @@
 #include <gmock/gmock.h>
 
 #include "base/env/disk_errors.h"
+#include "tests/unit/member/repair/guard_probes.h"
 #include "tests/unit/member/repair/repair_fixture.h"
 
 namespace mainstay::member {
@@ -23,7 +24,7 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
   void Start(const StoredLineage& stored = {kOurs}, Index commit = Index(0)) {
     lineage_.emplace(own_, stored, kOwnDirectory, commit);
     log_.emplace(own_, Status(), raft::InitialState(), stored.served_at);
-    guard_.emplace(own_, *this, *lineage_, *log_, servers_.getter);
+    guard_.emplace(own_, *this, *lineage_, *log_, getter_);
     task_ = executor_.Start("split", *guard_);
     guard_->waker().Open(*task_);
     servers_[2] = {MembersOf(*cluster_.view()), DecodeClaim(lineage_->ClaimFor(kOwnId))};
@@ -45,8 +46,8 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
     Start({.lineage = {.start = LineageStart::kRestored}, .unused = true});
   }
   // Starts a member that has founded its cluster on a host of the cluster of the servers 4 and 5.
-  void StartAsStray() {
-    Start({.lineage = kOurs, .founded = true});
+  void StartAsStray(bool founded = true) {
+    Start({.lineage = kOurs, .founded = founded});
     Lineage original = kTheirs;
     original.RecordServiceAt(UrlOfServer(2));
     servers_.Run({4, 5}, {Served(2), Served(4), Served(5)}, original);
@@ -61,6 +62,15 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
     servers_.Run({1, 3}, {Served(1), Served(2), Served(3)}, kRecoveryOfOurs);
     RefusedBy(1);
   }
+  // Returns true if the member takes itself for empty, and restarts to join another cluster.
+  bool RejoinsACaller() {
+    servers_.Run({1, 4}, {Served(1), Served(2), Served(4)}, kTheirs);
+    servers_[1].cluster_id = servers_[4].cluster_id = ClusterId(1);
+    CalledBy(4);
+    Pass(seconds(1));
+    return IsRestartNeeded(fatal_);
+  }
+  ptrdiff_t ReadsAt(uint64_t id) { return servers_.Asked(id, transport::kDowngradeEnabledRoute); }
   std::optional<SplitMark> MarkOnDisk() { return ReadSplitMark(disk_, own_.member_dir).value(); }
   // Returns the recorded reason for which the member has stopped, or "" if it still runs.
   std::string WhyStopped() {
@@ -82,6 +92,13 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
   void OnDiverged(const std::string&) override { ADD_FAILURE(); }
 
   bool ready_ = true, holds_data_ = true;
+  std::function<void()> during_survey_;  // Runs once, at the next request for a member list.
+  PeerGetter getter_ = [this](const std::string& url, const char* path) {
+    if (during_survey_ && transport::kMembersRoute.Matches(path)) {
+      std::exchange(during_survey_, nullptr)();
+    }
+    return servers_.Get(url, path);
+  };
   std::optional<LineageGuard> lineage_;
   std::optional<LogRepair> log_;
   std::optional<SplitGuard> guard_;
@@ -92,11 +109,16 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
 // ---- The member's own address
 
 TEST_F(SplitGuardTest, AHealthyMemberChecksItsAddressOnceAndThenSleeps) {
-  Start();
+  Start({kOurs}, /*commit=*/Index(10));
+  const probes::Log log;
+  probes::Wakeups timer(shared_.timer);
+  EXPECT_TRUE(guard_->RunOnce());
   Pass(seconds(60));
   EXPECT_THAT(servers_.requests, ElementsAre("http://h2/mainstay/history"));
   EXPECT_TRUE(lineage_->lineage().HasServedAt("http://h2"));
   EXPECT_EQ(guard_->NextWake(), kNever);
+  EXPECT_EQ(log.Count(""), 0);
+  EXPECT_FALSE(timer.Take());
 }
 
 TEST_F(SplitGuardTest, ACopyStopsWhenTheOriginalReturnsToTheAddress) {
@@ -115,6 +137,8 @@ TEST_F(SplitGuardTest, ACopyStopsWhenTheOriginalReturnsToTheAddress) {
   EXPECT_THAT(WhyStopped(), HasSubstr("this data directory is a copy"));
   EXPECT_FALSE(guard_->MayPublish());
   EXPECT_EQ(guard_->NextWake(), kNever);
+  CalledBy(4);
+  EXPECT_FALSE(guard_->RunOnce());
 }
 
 TEST_F(SplitGuardTest, TheAddressIsCheckedOnceTheMemberListNamesIt) {
@@ -184,23 +208,82 @@ TEST_F(SplitGuardTest, ARefusalButNoCallerHoldsTheMemberUntilItIsSurveyed) {
   EXPECT_GT(guard_->NextWake(), clock_.Now());
 }
 
+TEST_F(SplitGuardTest, OneNewUrlInARefusalIsSurveyedAtOnce) {
+  ready_ = false;
+  Start();
+  RefusedBy(1);
+  Pass(seconds(1));
+  probes::Wakeups task(guard_->waker()), timer(shared_.timer);
+  guard_->NoticeRefusal({"http://h11", "http://h1"}, Contact::kRejected);
+  EXPECT_TRUE(task.Take());
+  EXPECT_FALSE(guard_->MayPublish());
+  during_survey_ = [&] { RefusedBy(3); };
+  guard_->RunOnce();
+  EXPECT_FALSE(guard_->MayPublish()) << "another refusal has arrived meanwhile";
+  timer.Take();
+  guard_->RunOnce();
+  EXPECT_TRUE(guard_->MayPublish());
+  EXPECT_TRUE(timer.Take());
+}
+
+TEST_F(SplitGuardTest, AMemberThatCannotSurveyIsNeverHeld) {
+  getter_ = nullptr;
+  StartRestored();
+  RefusedBy(1);
+  EXPECT_TRUE(guard_->MayPublish());
+}
+
+TEST_F(SplitGuardTest, ASingleMemberThatHasServedBeforeDoesNotWait) {
+  List({Served(2)});
+  Start();
+  EXPECT_TRUE(guard_->MayPublish());
+}
+
 TEST_F(SplitGuardTest, AFounderWaitsForFormerPeersButNotForOtherClusters) {
   StartAsFounder();
+  options_.founder_wait = milliseconds(1700);
   EXPECT_FALSE(guard_->MayPublish());
-  Pass(milliseconds(1999));
+  Pass(milliseconds(1699));
   EXPECT_FALSE(guard_->MayPublish());
   guard_->NoticeCaller({"http://h4"}, /*same_cluster=*/false);
+  Pass();
   Pass(milliseconds(1));
   EXPECT_TRUE(guard_->MayPublish());
 }
 
 TEST_F(SplitGuardTest, AFounderWaitsWhileAFormerPeerThatItCannotReachKeepsCalling) {
   StartAsFounder();
+  const probes::Log log;
   CalledBy(4);
   Pass(seconds(5));
   EXPECT_FALSE(guard_->MayPublish());
   Pass(seconds(1));
   EXPECT_TRUE(guard_->MayPublish());
+  CalledBy(4);
+  Pass(seconds(20));
+  CalledBy(4);
+  Pass();
+  EXPECT_EQ(log.Count("not creating a new cluster"), 1) << "the wait is over for good";
+}
+
+TEST_F(SplitGuardTest, AWaitingFounderSurveysANewCallerWithoutDelay) {
+  StartAsFounder();
+  CalledBy(4);
+  Pass(seconds(3));
+  during_survey_ = [&] { CalledBy(5); };
+  Pass(seconds(1));
+  EXPECT_EQ(servers_.Asked(5, transport::kMembersRoute), 1);
+}
+
+TEST_F(SplitGuardTest, AFounderWaitsUntilItLeadsWithASoundStore) {
+  StartAsFounder();
+  Elect(0);
+  Pass(milliseconds(2100));
+  EXPECT_FALSE(guard_->MayPublish());
+  Elect(2);
+  shared_.repair.Advance(RepairEvent::kStoreUnreadable);
+  Pass(milliseconds(100));
+  EXPECT_FALSE(guard_->MayPublish());
 }
 
 TEST_F(SplitGuardTest, AFounderWaitsUntilItsWalShowsWhetherItIsAlone) {
@@ -258,6 +341,64 @@ TEST_F(SplitGuardTest, AnEmptiedMemberThatAwaitsItsPartnersRestartsToRejoin) {
   EXPECT_TRUE(IsRestartNeeded(fatal_));
 }
 
+TEST_F(SplitGuardTest, AMemberWithoutDataRejoinsOnlyIfItHasAlwaysBeenAlone) {
+  holds_data_ = false;
+  List({Served(2)});
+  Start();
+  EXPECT_FALSE(RejoinsACaller()) << "its list may come from the replay of the WAL";
+  Elect(2);
+  shared_.applied_term = 2;
+  List({Served(2), AsLearner(Served(3))});
+  EXPECT_FALSE(RejoinsACaller());
+  List({Served(2)}, {MemberId(3)});
+  EXPECT_FALSE(RejoinsACaller());
+  List({Served(2)});
+  EXPECT_TRUE(RejoinsACaller());
+}
+
+TEST_F(SplitGuardTest, AMemberThatIsUnlistedOrHasFollowedALeaderAwaitsNoPartners) {
+  holds_data_ = false;
+  List({Initial(1)});
+  Start({{.start = LineageStart::kBootstrapped}});
+  EXPECT_FALSE(RejoinsACaller());
+  List({Initial(1), Initial(2), Initial(3)});
+  shared_.applied_term = 2;
+  EXPECT_FALSE(RejoinsACaller());
+}
+
+TEST_F(SplitGuardTest, AMemberThatHasCreatedNoClusterDoesNotRejoinAnother) {
+  holds_data_ = false;
+  Start({});
+  EXPECT_FALSE(RejoinsACaller());
+}
+
+TEST_F(SplitGuardTest, AFounderDoesNotRejoinBeforeItsWalShowsThatItIsEmpty) {
+  StartAsFounder();
+  shared_.applied_term = 1;
+  EXPECT_FALSE(RejoinsACaller());
+}
+
+TEST_F(SplitGuardTest, AFounderThatCannotRecordWhyItStopsDoesNotRejoin) {
+  StartAsFounder();
+  FailWrites(true);
+  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(fatal_.ok());
+  FailWrites(false);
+  guard_->OnStopped();
+  EXPECT_FALSE(MarkOnDisk());
+}
+
+TEST_F(SplitGuardTest, ARestoredMemberFindsItsPlaceInTheOldClusterByItsFlags) {
+  options_.name = "m2";
+  options_.initial_cluster = {{"m2", {UrlOfServer(6)}}};
+  StartRestored();
+  Elect(2);
+  servers_.Run({1, 3}, {Served(1), Served(3), Served(6)}, kOurs);
+  RefusedBy(1);
+  Pass();
+  EXPECT_THAT(WhyStopped(), HasSubstr("the other members still have a quorum"));
+}
+
 TEST_F(SplitGuardTest, ARestoredMemberWaitsBesideTheOldQuorumAndStopsOnceItHasALeader) {
   StartRestored();
   servers_.Run({1, 3}, {Served(1), Served(2), Served(3)}, kOurs);
@@ -294,6 +435,7 @@ TEST_F(SplitGuardTest, AClusterThatHasServedBesideARecoveryOnlyReportsItEvenWith
   EXPECT_EQ(WhyStopped(), "");
   EXPECT_THAT(Reported(), HasSubstr("both may accept writes"));
   EXPECT_TRUE(guard_->MayPublish());
+  EXPECT_EQ(ReadsAt(2), 1) << "one proof is enough";
 
   servers_.Silence(1);
   Pass(seconds(5));
@@ -320,8 +462,31 @@ TEST_F(SplitGuardTest, AMemberThatHasOnlyJustStartedHasNotOutlivedARecovery) {
   Elect(2);
   servers_[2].reads = true;
   MeetRecovery();
+  during_survey_ = [&] { ready_ = true; };
   Pass();
   EXPECT_NE(WhyStopped(), "");
+}
+
+TEST_F(SplitGuardTest, AMemberThatLosesItsLeaderDuringTheSurveyHasNotOutlivedARecovery) {
+  Start();
+  Elect(2);
+  MeetRecovery();
+  during_survey_ = [&] { Elect(0); };
+  Pass();
+  EXPECT_NE(WhyStopped(), "");
+}
+
+TEST_F(SplitGuardTest, OnlyALineageWithAnIdAndAQuorumIsOutlived) {
+  Start();
+  Elect(2);
+  servers_[2].reads = true;
+  servers_.Run({1}, {Served(1), Served(2), Served(3)}, kRecoveryOfOurs);
+  servers_[3] = {.members = {Served(3)}, .cluster_id = ClusterId(1)};
+  RefusedBy(1);
+  RefusedBy(3);
+  Pass();
+  EXPECT_NE(Reported(), "");
+  EXPECT_THAT(DecodeClaim(lineage_->ClaimFor(kOwnId))->outlived, IsEmpty());
 }
 
 TEST_F(SplitGuardTest, AMemberThatWasPausedHasNotOutlivedARecovery) {
@@ -366,6 +531,26 @@ TEST_F(SplitGuardTest, APeerWhoseAddressBelongsToAnotherClusterNeedNotAgree) {
   EXPECT_NE(WhyStopped(), "");
 }
 
+TEST_F(SplitGuardTest, APeerThatTheTransportRefusesNeedNotAgree) {
+  servers_.silence = WithCause(Unavailable("another lineage"), Cause::kOtherLineage);
+  StartAsStray();
+  Pass();
+  EXPECT_NE(WhyStopped(), "");
+}
+
+TEST_F(SplitGuardTest, AStrayMemberWithoutPeersStopsInTheFirstRound) {
+  List({Served(2)});
+  StartAsStray();
+  guard_->RunOnce();
+  EXPECT_NE(WhyStopped(), "");
+}
+
+TEST_F(SplitGuardTest, ADirectoryThatHasFoundedNothingMakesNoClusterAStray) {
+  StartAsStray(/*founded=*/false);
+  Pass();
+  EXPECT_THAT(Reported(), HasSubstr("both may accept writes"));
+}
+
 TEST_F(SplitGuardTest, PeersThatAreNoQuorumAreToldOnce) {
   List({AsLearner(Served(1)), Served(2), Served(3)});
   StartAsStray();
@@ -382,7 +567,9 @@ TEST_F(SplitGuardTest, OnlyAVoterOfTheSameLineageCanTellAMemberToStop) {
   EXPECT_FALSE(guard_->NoticeGivingWay(MemberId(1), "0000000000000007\n"));
   EXPECT_FALSE(guard_->NoticeGivingWay(MemberId(3), "0000000000000007\nreason"));
   EXPECT_FALSE(guard_->NoticeGivingWay(MemberId(4), "0000000000000007\nreason"));
+  probes::Wakeups task(guard_->waker());
   EXPECT_TRUE(guard_->NoticeGivingWay(MemberId(1), "0000000000000007\nreason"));
+  EXPECT_TRUE(task.Take());
   Pass();
   EXPECT_EQ(WhyStopped(), "reason");
 }
@@ -393,6 +580,67 @@ TEST_F(SplitGuardTest, AMemberStopsEvenIfItCannotRecordWhy) {
   MeetRecovery();
   Pass();
   EXPECT_THAT(std::string(Message(fatal_)), HasSubstr("Do not restart the member"));
+}
+
+// ---- Servers with the same IDs
+
+TEST_F(SplitGuardTest, UnknownMembersShowASplitOnlyOnceTheOwnListIsProvedCurrent) {
+  ready_ = false;
+  Start();
+  Elect(2);
+  shared_.applied_term = 2;
+  servers_.Run({4, 5}, {Served(2), Served(4), Served(5)}, kOurs);
+  CalledBy(4);
+  Pass(seconds(1));
+  EXPECT_EQ(ReadsAt(2) + ReadsAt(4), 0) << "the member is not ready";
+  ready_ = true;
+  Pass(seconds(1));
+  EXPECT_EQ(Reported(), "");
+  servers_[2].reads = true;
+  Pass(seconds(1));
+  EXPECT_THAT(Reported(), HasSubstr("both may accept writes"));
+}
+
+TEST_F(SplitGuardTest, AListWithoutThisMemberShowsASplitOnlyOnceItIsProvedCurrent) {
+  Start();
+  servers_[2].reads = true;
+  servers_.Run({1, 3}, {Served(1), Served(3)}, kOurs);
+  RefusedBy(1);
+  Pass();
+  EXPECT_EQ(Reported(), "");
+  servers_[1].reads = true;
+  Pass(seconds(1));
+  EXPECT_NE(Reported(), "");
+}
+
+TEST_F(SplitGuardTest, ARemovedMemberThatStillCallsIsNoSplit) {
+  List({Served(1), Served(2), Served(3)}, {MemberId(4)});
+  Start();
+  servers_[2].reads = true;
+  servers_.Run({4}, {Served(1), Served(2), Served(3), Served(4)}, kOurs);
+  CalledBy(4);
+  Pass();
+  EXPECT_EQ(Reported(), "");
+  EXPECT_EQ(ReadsAt(4), 1) << "a failed read is not repeated";
+}
+
+TEST_F(SplitGuardTest, AJoiningMemberCountsTheMembersThatItsLogHasNotReachedYet) {
+  options_.join = JoinedCluster{kSharedClusterId, kOwnId, {{MemberId(5), {UrlOfServer(5)}}}};
+  Start();
+  servers_.Run({4}, {Served(4), Served(5)}, kTheirs);
+  const auto reports = [&] {
+    CalledBy(4);
+    Pass(seconds(1));
+    return !Reported().empty();
+  };
+  EXPECT_FALSE(reports()) << "the list of a ready member is complete";
+  ready_ = false;
+  List({Served(2)}, {MemberId(5)});
+  EXPECT_FALSE(reports());
+  List({Served(2), MovedTo(6, Served(5))});
+  EXPECT_FALSE(reports());
+  List({Served(2)});
+  EXPECT_TRUE(reports());
 }
 
 // ---- Callers
@@ -415,6 +663,21 @@ TEST_F(SplitGuardTest, CallersCannotMakeTheMemberAskManyServersOrForLong) {
   EXPECT_EQ(servers_.Asked(10, transport::kMembersRoute), surveys + 3);
 }
 
+TEST_F(SplitGuardTest, ACallerIsSurveyedUntilSixSecondsAfterItsCall) {
+  Start();
+  Pass(seconds(1));
+  CalledBy(4);
+  Pass(seconds(60));
+  EXPECT_EQ(servers_.Asked(4, transport::kMembersRoute), 7);
+}
+
+TEST_F(SplitGuardTest, ACallersUrlThatLeadsBackToThisProcessIsIgnored) {
+  Start();
+  CalledBy(2);
+  Pass();
+  EXPECT_EQ(ReadsAt(2), 0);
+}
+
 TEST_F(SplitGuardTest, ACallerCannotEvadeTheCheckOfItsCertificate) {
   membership::Member self = Served(2);
   self.peer_urls = {"https://h2"};
@@ -427,6 +690,9 @@ TEST_F(SplitGuardTest, ACallerCannotEvadeTheCheckOfItsCertificate) {
   EXPECT_THAT(servers_.requests,
               ::testing::UnorderedElementsAre("https://h2/mainstay/history", "https://h5/members",
                                               "http://h1/members"));
+  servers_.Run({1}, {Served(1)}, kTheirs);
+  Pass(seconds(1));
+  EXPECT_NE(Reported(), "") << "the URL of a member is trusted";
 }
 
 TEST_F(SplitGuardTest, ACallerCannotGetAMemberRefused) {
@@ -436,6 +702,17 @@ TEST_F(SplitGuardTest, ACallerCannotGetAMemberRefused) {
   Pass();
   EXPECT_THAT(Reported(), HasSubstr("although it has no quorum"));
   EXPECT_FALSE(lineage_->Refuses(MemberId(1)));
+}
+
+TEST_F(SplitGuardTest, ARefusalFromAnotherClusterIdOrAFormerAddressGetsNoMemberRefused) {
+  Start();
+  servers_.Run({1, 4}, {Served(1), Served(2), Served(4)}, kTheirs);
+  servers_[1].cluster_id = ClusterId(1);
+  RefusedBy(1);
+  RefusedBy(4);
+  Pass();
+  EXPECT_NE(Reported(), "");
+  EXPECT_EQ(MetricValue(metrics_, "mainstay_history_refused_peers"), 0);
 }
 
 TEST_F(SplitGuardTest, AStoppingMemberAsksNobody) {

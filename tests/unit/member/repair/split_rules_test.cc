@@ -84,6 +84,7 @@ TEST(SplitRulesTest, AHostThatReturnsDoesNotMakeTheOriginalLookLater) {
 TEST(SplitRulesTest, NobodyStopsIfEachHasBegunOnAHostOfTheOther) {
   const Side stray = ClusterOn(kEmptyStart, 2, {1, 2, 3}, {1});
   EXPECT_EQ(Meet(kOriginal, stray), std::pair(kReport, kReport));
+  EXPECT_EQ(Meet(kOriginal, stray, {.first_has_quorum = false}), std::pair(kReport, kReport));
 }
 
 TEST(SplitRulesTest, AnAddressThatIsMerelyListedStopsNobody) {
@@ -94,12 +95,17 @@ TEST(SplitRulesTest, AnAddressThatIsMerelyListedStopsNobody) {
   Side added_again = kOriginal;
   added_again.members.back() = {.id = MemberId(6), .peer_urls = {UrlOfHost(5)}};
   EXPECT_EQ(Meet(added_again, ClusterOn(kEmptyStart, 2, {5}, {5})), std::pair(kReport, kReport));
+
+  Side on_a_freed_host = ClusterOn(kEmptyStart, 2, {5}, {5});
+  on_a_freed_host.members.push_back({.id = MemberId(7), .peer_urls = {UrlOfHost(1)}});
+  EXPECT_EQ(Meet(added_again, on_a_freed_host), std::pair(kReport, kReport));
 }
 
 TEST(SplitRulesTest, ARecoveryReplacesAnAncestorUnlessThatHasKeptServing) {
   const Side once = ClusterOn(SuccessorOf(kOriginal.lineage, kRestored), 2, {1}, {1});
   Side twice = ClusterOn(SuccessorOf(once.lineage, kForced), 3, {1}, {});
   EXPECT_EQ(Meet(kOriginal, twice), std::pair(kGiveWay, kReport));
+  EXPECT_EQ(Meet(once, twice), std::pair(kGiveWay, kReport));
   EXPECT_EQ(Meet(kOriginal, twice, {.first_has_quorum = false}), std::pair(kGiveWay, kContinue));
   EXPECT_EQ(Meet(kOriginal, twice, {.first_was_serving = true}), std::pair(kReport, kReport));
   twice.lineage.despite_quorum = true;

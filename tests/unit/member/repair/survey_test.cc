@@ -99,6 +99,11 @@ TEST_F(SurveyTest, OnlyAnUnknownRouteMakesAServerPassForEtcd) {
   EXPECT_FALSE(is_believed(list, Unavailable("timeout")));
   EXPECT_FALSE(is_believed(PeerDocument{kHttpUnavailable, {}, "[]"}, unknown));
   EXPECT_FALSE(is_believed(PeerDocument{kHttpOk, {}, "["}, unknown));
+  const auto list_of_size = [](size_t bytes) {
+    return PeerDocument{kHttpOk, {}, "[" + std::string(bytes - 2, ' ') + "]"};
+  };
+  EXPECT_TRUE(is_believed(list_of_size(64 << 10), unknown));
+  EXPECT_FALSE(is_believed(list_of_size((64 << 10) + 1), unknown));
 }
 
 TEST_F(SurveyTest, EachServerIsAskedOnceAndTheirNumberIsLimited) {
@@ -120,6 +125,22 @@ TEST_F(SurveyTest, AClusterIsARivalOnlyIfTheTwoShareAMember) {
   servers_.Silence(3);
   servers_.Run({5}, own_.members, kOurs);
   EXPECT_NE(Ask(4), nullptr) << "a server of this cluster responds at one of its addresses";
+  servers_.Silence(5);
+  own_.members.clear();
+  servers_[4].members[1] = Served(2);
+  EXPECT_NE(Ask(4), nullptr) << "it lists this member, whose own list is still empty";
+}
+
+TEST_F(SurveyTest, ThisMembersOwnAddressIsNeverAsked) {
+  servers_.Run({4}, {Served(4), Served(5)}, kTheirs);
+  Ask(4);
+  EXPECT_EQ(servers_.Asked(2, transport::kMembersRoute), 0);
+}
+
+TEST_F(SurveyTest, ASilentServerProvesNoRead) {
+  servers_[3].reads = true;
+  EXPECT_FALSE(Begin().ReadsAt({UrlOfServer(1)}));
+  EXPECT_TRUE(Begin().ReadsAt({UrlOfServer(1), UrlOfServer(3)}));
 }
 
 TEST_F(SurveyTest, BothClustersAreJudgedByTheirNewestMemberLists) {
@@ -143,6 +164,41 @@ TEST_F(SurveyTest, BothClustersAreJudgedByTheirNewestMemberLists) {
   EXPECT_EQ(Ask(4), nullptr) << "this cluster has removed the shared member";
   servers_[1].members.clear();
   EXPECT_NE(Ask(4), nullptr) << "an empty list says nothing";
+}
+
+TEST_F(SurveyTest, WithTheSameIdsOnlyAMemberThatHasNotServedLooksForANewerList) {
+  servers_.Run({1}, own_.members, kOurs);
+  servers_.Run({3}, {Served(1), Served(3)}, {});
+  servers_[3].claim->places.config_index = Index(11);
+  EXPECT_EQ(Ask(1)->members, servers_[1].members);
+  own_.position = Position::kEmpty;
+  EXPECT_EQ(Ask(1)->members, servers_[3].members);
+  EXPECT_EQ(Ask(1)->lineage.id, kOurs.id) << "a server without the ID does not erase it";
+}
+
+TEST_F(SurveyTest, TheOwnListStaysAsItIsWithinASurveyAndForAMemberThatHasNotServed) {
+  servers_.Run({4}, {Served(3), Served(4)}, kTheirs);
+  servers_.Run({1}, own_.members, kOurs);
+  servers_[1].reads = true;
+  ASSERT_NE(Ask(4), nullptr);
+  servers_[1].members = {Served(1), Served(2)};
+  servers_[1].claim->places.config_index = Index(11);
+  survey_->Ask(UrlOfServer(1));
+  EXPECT_NE(survey_->Ask(UrlOfServer(4)), nullptr);
+  EXPECT_EQ(Ask(4), nullptr);
+  own_.position = Position::kRestored;
+  EXPECT_NE(Ask(4), nullptr);
+}
+
+TEST_F(SurveyTest, TheFirstRivalWithTheGreatestRulingDecides) {
+  servers_.Run({4, 5}, own_.members, kTheirs);
+  servers_.Run({6}, own_.members, kOurs);
+  Survey& survey = Begin();
+  for (const uint64_t id : {4u, 5u, 6u}) {
+    ASSERT_NE(survey.Ask(UrlOfServer(id)), nullptr);
+  }
+  EXPECT_EQ(survey.Decide(own_).ruling, Ruling::kReport);
+  EXPECT_EQ(survey.Decide(own_).rival.url, "http://h4");
 }
 
 TEST_F(SurveyTest, AFounderCountsOnlyAtItsOwnAddress) {
