@@ -49,9 +49,9 @@ TEST_F(SecondProcessTest, IsTheRestartedMemberIfItRespondsThereItself) {
   FindAtTheAddress(second_);
   EXPECT_EQ(Admit(second_), Status());
   EXPECT_THAT(Respond(1).copies, IsEmpty());
-  EXPECT_TRUE(IsUnavailable(Admit(first_)));
-  FindAtTheAddress(first_);
-  EXPECT_THAT(Respond(1).copies, IsEmpty()) << "neither has been found to be a copy";
+  servers_.connected = {};
+  ASSERT_EQ(Admit(first_), Status());
+  EXPECT_THAT(Respond(1).copies, IsEmpty()) << "a replaced process is no copy";
 }
 
 TEST_F(SecondProcessTest, StaysUndecidedIfAnotherMemberRespondsThere) {

@@ -63,10 +63,10 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
     RefusedBy(1);
   }
   // Returns true if the member takes itself for empty, and restarts to join another cluster.
-  bool RejoinsACaller() {
+  bool RejoinsARival() {
     servers_.Run({1, 4}, {Served(1), Served(2), Served(4)}, kTheirs);
     servers_[1].cluster_id = servers_[4].cluster_id = ClusterId(1);
-    CalledBy(4);
+    RefusedBy(1);
     Pass(seconds(1));
     return IsRestartNeeded(fatal_);
   }
@@ -345,43 +345,43 @@ TEST_F(SplitGuardTest, AMemberWithoutDataRejoinsOnlyIfItHasAlwaysBeenAlone) {
   holds_data_ = false;
   List({Served(2)});
   Start();
-  EXPECT_FALSE(RejoinsACaller()) << "its list may come from the replay of the WAL";
+  EXPECT_FALSE(RejoinsARival()) << "its list may come from the replay of the WAL";
   Elect(2);
   shared_.applied_term = 2;
   List({Served(2), AsLearner(Served(3))});
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
   List({Served(2)}, {MemberId(3)});
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
   List({Served(2)});
-  EXPECT_TRUE(RejoinsACaller());
+  EXPECT_TRUE(RejoinsARival());
 }
 
 TEST_F(SplitGuardTest, AMemberThatIsUnlistedOrHasFollowedALeaderAwaitsNoPartners) {
   holds_data_ = false;
   List({Initial(1)});
   Start({{.start = LineageStart::kBootstrapped}});
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
   List({Initial(1), Initial(2), Initial(3)});
   shared_.applied_term = 2;
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
 }
 
 TEST_F(SplitGuardTest, AMemberThatHasCreatedNoClusterDoesNotRejoinAnother) {
   holds_data_ = false;
   Start({});
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
 }
 
 TEST_F(SplitGuardTest, AFounderDoesNotRejoinBeforeItsWalShowsThatItIsEmpty) {
   StartAsFounder();
   shared_.applied_term = 1;
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
 }
 
 TEST_F(SplitGuardTest, AFounderThatCannotRecordWhyItStopsDoesNotRejoin) {
   StartAsFounder();
   FailWrites(true);
-  EXPECT_FALSE(RejoinsACaller());
+  EXPECT_FALSE(RejoinsARival());
   EXPECT_FALSE(fatal_.ok());
   FailWrites(false);
   guard_->OnStopped();
