@@ -5,6 +5,7 @@ mainstay_test(repair_test
   SRCS repair/corruption_test.cc repair/lineage_guard_test.cc repair/log_repair_test.cc repair/split_guard_test.cc
        repair/lineage_claim_test.cc repair/lineage_id_test.cc repair/lineage_records_test.cc
        repair/split_rules_test.cc repair/survey_test.cc
+       repair/start_check_test.cc repair/store_faults_test.cc repair/store_replacement_test.cc
   DEPS repair sim_disk)
 # Tests of individual components of a member.
 mainstay_test(server_parts_test

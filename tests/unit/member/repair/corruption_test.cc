@@ -5,9 +5,11 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <map>
 
 #include "store/membership/cluster.h"
+#include "tests/support/log_recorder.h"
 #include "tests/support/test_dir.h"
 #include "tests/unit/member/context_fixture.h"
 
@@ -35,6 +37,7 @@ class FakePeers : public testing::SilentPeers {
                 transport::CallDone done) override {
     EXPECT_EQ(call.path, "/members/hashkv");
     requests.push_back(call.body);
+    timeouts.push_back(timeout);
     const Peer& peer = peers.at(to);
     if (peer.status == 0 || timeout < peer.takes) {
       done(Unavailable("connection refused"));
@@ -53,6 +56,7 @@ class FakePeers : public testing::SilentPeers {
   MonoTime ActiveSince(MemberId) const override { return MonoTime(0); }
   std::map<MemberId, Peer> peers;
   std::vector<std::string> requests;
+  std::vector<std::chrono::nanoseconds> timeouts;
 };
 
 class CorruptionMonitorTest : public ContextFixture<FakePeers>, public RepairHost {
@@ -86,6 +90,13 @@ class CorruptionMonitorTest : public ContextFixture<FakePeers>, public RepairHos
   }
   void HashKv(int64_t, Responder responder) override {
     clock_.Advance(own_takes_);
+    if (!next_own_.empty()) {
+      own_ = next_own_.front();
+      next_own_.pop_front();
+    }
+    if (own_.error != Error::kOk) {
+      return responder.Send(own_.error);
+    }
     responder.Send(Reply{.revision = own_.revision,
                          .body = HashKvResult{.hash = own_.hash.hash,
                                               .compact_revision = own_.hash.compact_revision,
@@ -104,7 +115,47 @@ class CorruptionMonitorTest : public ContextFixture<FakePeers>, public RepairHos
     Tick(monitor);
   }
 
+  // Lists the members from 1 to `count`, all of which have served. The first `voters` of them vote.
+  void List(uint64_t count, uint64_t voters) {
+    membership::View view{};
+    for (uint64_t id = 1; id <= count; ++id) {
+      membership::Member& member = view.members[MemberId(id)];
+      member.id = MemberId(id);
+      member.client_urls = {"http://h:2"};
+      member.is_learner = id > voters;
+    }
+    cluster_.Adopt(view);
+  }
+  // Gives the members from 2 on these hashes of the range in `like`. A hash of 0 stands for a member
+  // that is down.
+  void SetHashes(const std::vector<uint32_t>& hashes, ReadView::KvHash like = {0, 5, 20}) {
+    for (size_t i = 0; i < hashes.size(); ++i) {
+      like.hash = hashes[i];
+      peers_.peers[MemberId(i + 2)] = {
+          .status = hashes[i] != 0 ? 200 : 0, .hash = like, .revision = 20};
+    }
+  }
+  // Runs an initial check, and returns the number of rounds after which it has let the member start.
+  int RoundsToStart() {
+    options_.initial_corrupt_check = true;
+    CorruptionMonitor monitor = Make(/*was_initialized=*/true);
+    int rounds = 0;
+    for (; !monitor.start_checked() && rounds < 100; ++rounds) {
+      Tick(monitor);
+    }
+    return rounds;
+  }
+  // Runs one periodic check, and returns the alarms that it has raised.
+  std::vector<MemberId> CheckPeriodically() {
+    options_.corrupt_check_time = seconds(60);
+    CorruptionMonitor monitor = Make();
+    Later(monitor);
+    return std::exchange(alarms_, {});
+  }
+
+  testing::LogRecorder log_;
   PeerHashResponse own_{Error::kOk, {77, 5, 20}, 20};
+  std::deque<PeerHashResponse> next_own_;  // Each HashKv() first moves one of these to `own_`.
   std::chrono::nanoseconds own_takes_{0};
   std::vector<ReadView::KvHash> compactions_;
   std::vector<MemberId> alarms_;
@@ -278,19 +329,215 @@ TEST_F(CorruptionMonitorTest, AtTheCompactedRevisionPeersAreQueriedForTheirNewes
   EXPECT_EQ(alarms_, std::vector<MemberId>{MemberId(3)});
 }
 
+TEST_F(CorruptionMonitorTest, ChecksRunOncePerIntervalAndOnlyIfEnabled) {
+  compactions_ = {{50, 10, 15}};  // No peer has this compaction, so no check is conclusive.
+  const auto requests_after = [this](CorruptionMonitor& monitor, std::chrono::nanoseconds wait) {
+    clock_.Advance(wait);
+    Tick(monitor);
+    return std::exchange(peers_.requests, {}).size();
+  };
+  CorruptionMonitor disabled = Make();
+  EXPECT_EQ(requests_after(disabled, std::chrono::hours(1)), 0u);
+  for (const bool periodic : {true, false}) {
+    options_.corrupt_check_time = seconds(periodic ? 60 : 0);
+    options_.compact_hash_check = !periodic;
+    CorruptionMonitor monitor = Make();
+    for (int round = 0; round < 2; ++round) {
+      EXPECT_EQ(requests_after(monitor, seconds(59)), 0u);
+      EXPECT_EQ(requests_after(monitor, seconds(1)), 2u);
+    }
+  }
+}
+
+TEST_F(CorruptionMonitorTest, ACheckThatIsStillRunningIsNotStartedAgain) {
+  options_.corrupt_check_time = seconds(60);
+  options_.compact_hash_check = true;
+  compactions_ = {{50, 10, 15}};
+  CorruptionMonitor monitor = Make();
+  for (int round = 0; round < 3; ++round) {
+    clock_.Advance(seconds(60));
+    monitor.Tick(clock_.Now());
+  }
+  DrainMailbox();
+  EXPECT_EQ(peers_.requests.size(), 4u) << "one for each check and each peer";
+}
+
+TEST_F(CorruptionMonitorTest, TheTimeoutGrowsWithTheDurationOfTheOwnHash) {
+  own_takes_ = seconds(10);
+  CheckPeriodically();
+  options_.corrupt_check_time = {};
+  RoundsToStart();
+  EXPECT_EQ(peers_.timeouts, std::vector<std::chrono::nanoseconds>(4, seconds(45)));
+}
+
+TEST_F(CorruptionMonitorTest, StartupIsDecidedByTheHashesOfTheVoters) {
+  const struct {
+    uint64_t voters;
+    std::vector<uint32_t> hashes;  // This member's hash is 77.
+    int rounds, mismatches;
+    bool diverged;
+  } cases[] = {
+      {1, {}, 1, 0, false},
+      {3, {77, 77}, 1, 0, false},
+      {3, {77, 78}, 1, 1, false},
+      {3, {78, 78}, 1, 2, true},
+      // No hash differs, although too few are known for a quorum.
+      {5, {77, 0, 0, 0}, 1, 0, false},
+      // The only voter is a quorum, whatever its learners say.
+      {1, {0}, 1, 0, false},
+      {1, {78, 78}, 1, 2, false},
+      {3, {0, 0}, CorruptionMonitor::kStartRoundsMax, 0, false},
+  };
+  own_.hash.compact_revision = 0;
+  for (const auto& one : cases) {
+    SCOPED_TRACE(&one - cases);
+    constexpr char kWarning[] = "found different hash values";
+    const ptrdiff_t warnings = log_.Count(kWarning);
+    List(one.hashes.size() + 1, one.voters);
+    SetHashes(one.hashes, own_.hash);
+    EXPECT_EQ(RoundsToStart(), one.rounds);
+    EXPECT_EQ(!std::exchange(diverged_, "").empty(), one.diverged);
+    EXPECT_EQ(log_.Count(kWarning) - warnings, one.mismatches);
+  }
+  EXPECT_EQ(log_.Count("could not compare this member with any peer"), 1);
+}
+
+TEST_F(CorruptionMonitorTest, AnEqualHashConfirmsTheStoreDespiteAnotherCompaction) {
+  SetHashes({77, 77}, {0, 3, 20});
+  EXPECT_EQ(RoundsToStart(), 1);
+}
+
+TEST_F(CorruptionMonitorTest, StartupFailsAtOnceIfNoPeerIsLeftToBreakTheTie) {
+  options_.initial_corrupt_check = true;
+  SetHashes({78, 79});
+  CorruptionMonitor monitor = Make(/*was_initialized=*/true);
+  Tick(monitor);
+  EXPECT_TRUE(shared_.fatal.raised());
+}
+
+TEST_F(CorruptionMonitorTest, StartupCheckIsRepeatedIfTheOwnHashFails) {
+  next_own_ = {{.error = Error::kTimeout}, own_};
+  EXPECT_EQ(RoundsToStart(), 2);
+  EXPECT_EQ(peers_.requests.size(), 2u);
+}
+
+TEST_F(CorruptionMonitorTest, PeriodicCheckJudgesNobodyIfOneOfItsOwnStepsFails) {
+  const PeerHashResponse good = own_, failed{.error = Error::kTimeout};
+  SetHashes({77, 78});
+  next_own_ = {failed};
+  EXPECT_TRUE(CheckPeriodically().empty());
+  EXPECT_TRUE(peers_.requests.empty());
+  next_own_ = {good, failed};
+  EXPECT_TRUE(CheckPeriodically().empty());
+  own_ = good;
+  caught_up_ = false;
+  EXPECT_TRUE(CheckPeriodically().empty());
+}
+
+TEST_F(CorruptionMonitorTest, ALeaderWhoseHashOfTheSameDataChangesReportsItself) {
+  const PeerHashResponse first = own_;
+  next_own_ = {first, {Error::kOk, {78, 5, 20}, 20}};
+  EXPECT_EQ(CheckPeriodically(), std::vector{kSelf});
+  next_own_ = {first, {Error::kOk, {78, 5, 21}, 21}};
+  EXPECT_TRUE(CheckPeriodically().empty()) << "a write came in between";
+  next_own_ = {first, {Error::kOk, {78, 6, 20}, 20}};
+  EXPECT_TRUE(CheckPeriodically().empty()) << "a compaction came in between";
+}
+
+TEST_F(CorruptionMonitorTest, AFollowerThatHasCompactedFurtherThanItsLeaderIsReported) {
+  peers_.peers[MemberId(3)].hash.compact_revision = 6;
+  EXPECT_EQ(CheckPeriodically(), std::vector{MemberId(3)});
+}
+
+TEST_F(CorruptionMonitorTest, PeriodicCheckWarnsOfEachPeerThatItSkips) {
+  List(6, 6);
+  own_.hash.compact_revision = 0;
+  SetHashes({77, 77, 77, 77, 0}, own_.hash);
+  peers_.peers[MemberId(2)].hash.compact_revision = -1;
+  EXPECT_TRUE(CheckPeriodically().empty());
+  EXPECT_EQ(log_.Count("skipped checking hash of a peer"), 2);
+  EXPECT_EQ(log_.Count(R"("number-of-peers-checked":3)"), 1);
+}
+
+TEST_F(CorruptionMonitorTest, MembersThatAreJoiningOrRemovedAreSkippedWithoutAWarning) {
+  options_.compact_hash_check = true;
+  compactions_ = {{50, 10, 15}};
+  SetHashes({0, 0});
+  CorruptionMonitor monitor = Make();
+  Later(monitor);  // No member has published its client URLs yet.
+  clock_.Advance(seconds(60));
+  monitor.Tick(clock_.Now());
+  List(1, 1);
+  DrainMailbox();
+  EXPECT_EQ(peers_.requests.size(), 4u);
+  EXPECT_EQ(log_.Count("skipped checking hash of a peer"), 0);
+}
+
+TEST_F(CorruptionMonitorTest, CompactionsAreComparedAgainWhileAPeerIsSkipped) {
+  options_.compact_hash_check = true;
+  List(3, 3);
+  compactions_ = {{50, 10, 15}, {40, 0, 10}};
+  SetHashes({50, 0}, compactions_[0]);
+  CorruptionMonitor monitor = Make();
+  Later(monitor);
+  // Member 3 is skipped for both compactions. Member 2 has another range for the older one.
+  EXPECT_EQ(log_.Count("skipped checking hash of a peer"), 3);
+  Later(monitor);
+  EXPECT_EQ(log_.Count(R"("number-of-hashes-checked":2)"), 2);
+  EXPECT_TRUE(alarms_.empty());
+}
+
+TEST_F(CorruptionMonitorTest, AMismatchAtACompactionIsReportedOnlyOnce) {
+  options_.compact_hash_check = true;
+  compactions_ = {{50, 10, 15}};
+  for (const uint32_t hash : {50u, 52u}) {
+    SetHashes({hash, 51}, compactions_[0]);
+    CorruptionMonitor monitor = Make();
+    Later(monitor);
+    Later(monitor);
+  }
+  EXPECT_EQ(alarms_, (std::vector{MemberId(3), MemberId(0)}));
+}
+
+TEST(ParseComparableTest, ACurrentHashCountsOnlyAtTheSameRevision) {
+  const auto at = [](int revision) {
+    return transport::CallResponse{200, "",
+                                   R"({"header":{"revision":)" + std::to_string(revision) + "}}"};
+  };
+  const PeerResponses peers = ParseComparable({77, 20, 20}, {{MemberId(2), at(19)},
+                                                             {MemberId(3), at(20)},
+                                                             {MemberId(4), at(21)},
+                                                             {MemberId(5), Unavailable("down")}});
+  EXPECT_EQ(peers.at(MemberId(2)).error, Error::kFutureRev);
+  EXPECT_EQ(peers.at(MemberId(3)).error, Error::kOk);
+  EXPECT_EQ(peers.at(MemberId(4)).error, Error::kCompacted);
+  EXPECT_EQ(peers.at(MemberId(5)).error, Error::kTimeout);
+}
+
 TEST(ParseHashResponseTest, AcceptsOnlyEtcdsResponses) {
+  EXPECT_EQ(ParseHashResponse({200, "", R"({"header":{},"hash":[]})"}), std::nullopt);
+  EXPECT_EQ(ParseHashResponse({500, "", R"({"header":{}})"}), std::nullopt);
+  EXPECT_EQ(ParseHashResponse({400, "", "error unmarshalling request"}), std::nullopt);
+  EXPECT_EQ(
+      ParseHashResponse({400, "", "etcdserver: mvcc: required revision is a future revision\n"})
+          .value()
+          .error,
+      Error::kFutureRev);
   EXPECT_EQ(ParseHashResponse({200, "", "{}"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({200, "", "{\"header\":{\"revision\":3}"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({500, "", "boom"}), std::nullopt);
   EXPECT_EQ(ParseHashResponse({400, "", "etcdserver: mvcc: required revision has been compacted\n"})
                 ->error,
             Error::kCompacted);
-  const auto response = ParseHashResponse(
-      {200, "", R"({"header":{"revision":3},"hash":4294967295,"compact_revision":-1})"});
+  const auto response =
+      ParseHashResponse({200, "",
+                         R"({"header":{"revision":3},"hash":4294967295,"compact_revision":-1,)"
+                         R"("hash_revision":2})"});
   ASSERT_TRUE(response);
   EXPECT_EQ(response->revision, 3);
   EXPECT_EQ(response->hash.hash, 4294967295u);
   EXPECT_EQ(response->hash.compact_revision, -1);
+  EXPECT_EQ(response->hash.hash_revision, 2);
 }
 
 }  // namespace
