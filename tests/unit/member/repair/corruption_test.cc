@@ -126,8 +126,8 @@ class CorruptionMonitorTest : public ContextFixture<FakePeers>, public RepairHos
     }
     cluster_.Adopt(view);
   }
-  // Gives the members from 2 on these hashes of the range in `like`. A hash of 0 stands for a member
-  // that is down.
+  // Gives the members from 2 on these hashes of the range in `like`. A hash of 0 stands for a
+  // member that is down.
   void SetHashes(const std::vector<uint32_t>& hashes, ReadView::KvHash like = {0, 5, 20}) {
     for (size_t i = 0; i < hashes.size(); ++i) {
       like.hash = hashes[i];
@@ -135,7 +135,8 @@ class CorruptionMonitorTest : public ContextFixture<FakePeers>, public RepairHos
           .status = hashes[i] != 0 ? 200 : 0, .hash = like, .revision = 20};
     }
   }
-  // Runs an initial check, and returns the number of rounds after which it has let the member start.
+  // Runs an initial check, and returns the number of rounds after which it has let the member
+  // start.
   int RoundsToStart() {
     options_.initial_corrupt_check = true;
     CorruptionMonitor monitor = Make(/*was_initialized=*/true);

@@ -49,7 +49,8 @@ class StartCheckTest : public RepairFixture {
       servers_.by_url[Url(host)] = running_;
     }
   }
-  // Makes the running cluster differ from that of the flags, and wait for this member's first start.
+  // Makes the running cluster differ from that of the flags, and wait for this member's first
+  // start.
   void AwaitThisMember() {
     running_.cluster_id = kSharedClusterId;
     OwnPlace().client_urls = {};
@@ -161,6 +162,7 @@ TEST_F(StartCheckTest, AMemberDoesNotTakeThePlaceOfAProcessThatIsRunning) {
 TEST_F(StartCheckTest, AnEmptiedMemberStaysRefusedUntilItsClusterHasAQuorum) {
   Respond({1});
   EXPECT_TRUE(IsRefused(kLostData));
+  EXPECT_TRUE(disk_.Exists(kMemberDir)) << "a real disk takes no mark without its directory";
   testing::LoseUnsyncedData(disk_);
   Respond({});
   EXPECT_TRUE(IsRefused(kGaveWay + Url(1) + " or " + Url(3) + ","));

@@ -1,6 +1,6 @@
 // Tests when StoreRepair declares the store faulty: after damage, lasting read errors, a snapshot
-// that does not fit, or a comparison of hashes. It also tests the two precautions for a later start,
-// which are the marker after a fatal error and the copy of the member list.
+// that does not fit, or a comparison of hashes. It also tests the two precautions for a later
+// start, which are the marker after a fatal error and the copy of the member list.
 #include <gtest/gtest.h>
 
 #include <cerrno>

@@ -1,5 +1,5 @@
-// A fixture for StoreRepair on its own. The test plays the peers, the backend and the member's other
-// threads. The member under test has the ID 2, and follows member 1.
+// A fixture for StoreRepair on its own. The test plays the peers, the backend and the member's
+// other threads. The member under test has the ID 2, and follows member 1.
 #pragma once
 
 #include <gtest/gtest.h>

@@ -1,5 +1,5 @@
-// Tests what StoreRepair does with a faulty store: it gives up leadership, marks the store, and asks
-// the peers for another one. store_repair_test.cc tests the same with whole members.
+// Tests what StoreRepair does with a faulty store: it gives up leadership, marks the store, and
+// asks the peers for another one. store_repair_test.cc tests the same with whole members.
 #include <gtest/gtest.h>
 
 #include "base/env/disk_errors.h"
