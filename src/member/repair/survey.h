@@ -14,7 +14,8 @@
 //             I3 Another cluster is judged by the newest member list that any of its servers has,
 //                and so is this one. A member that lags or replays its WAL still dials removed
 //                members, whose addresses may belong to an unrelated cluster by now.
-// Threads     A Survey belongs to one thread, which it blocks for up to a second for each request.
+// Threads     A Survey belongs to one thread, which it blocks during each request. A silent server
+//             blocks it for a second.
 // Limits      One Survey asks at most kSurveyUrlsMax URLs. It keeps the reports, so a caller that
 //             needs fresh facts makes a new Survey.
 #pragma once

@@ -177,9 +177,10 @@ StatusOr<UrlResponse> CallUrl(const std::string& url,
     });
   };
   loop.Post([&] {
-    client = std::make_unique<net::Client>(
-        loop,
-        net::ClientOptions{.tls = dialer.get(), .dial_timeout = timeout, .source_ip = source_ip});
+    client = std::make_unique<net::Client>(loop, net::ClientOptions{.tls = dialer.get(),
+                                                                    .dial_timeout = timeout,
+                                                                    .timeout_per_step = true,
+                                                                    .source_ip = source_ip});
     outgoing = std::make_unique<OutgoingCall>(loop, *client, std::vector{parsed}, call,
                                               RequestHeaders{}, timeout, finish);
   });

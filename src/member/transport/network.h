@@ -91,6 +91,9 @@ struct UrlResponse {
 // starting member uses it for GET /members and GET /version. It is thread-safe. For `source_ip`,
 // see NetworkOptions.
 //
+// Each call opens a new connection, and so needs three round trips with TLS. `timeout` applies to
+// each of them, so that one short limit suits both a dead neighbor and a server at a distant site.
+//
 // Any HTTP status counts as a successful response. The errors are Unavailable if the server cannot
 // be reached, DeadlineExceeded, and InvalidArgument for a malformed URL or unusable TLS files.
 StatusOr<UrlResponse> CallUrl(const std::string& url,

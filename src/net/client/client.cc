@@ -277,7 +277,11 @@ bool Exchange::Connection::Handshake() {
 void Exchange::Connection::Opened() {
   phase_ = Phase::kOpen;
   deadline_.Cancel();
-  user_ != nullptr ? Serve(*user_) : Keep();
+  if (user_ == nullptr) {
+    return Keep();
+  }
+  user_->OnStepFinished();
+  Serve(*user_);
 }
 
 void Exchange::Connection::Serve(Exchange& user) {
@@ -442,9 +446,7 @@ Exchange::Exchange(Client& client, Url url, ClientRequest request, ResponseSink&
       sink_(sink),
       deadline_(client.loop_),
       begin_(client.loop_) {
-  if (request_.timeout != std::chrono::nanoseconds::max()) {
-    deadline_.Set(request_.timeout, [this] { End(Ended::Kind::kTimeout, "timeout"); });
-  }
+  StartTimeout();
   begin_.Set({}, [this] { Begin(); });
 }
 
@@ -466,6 +468,18 @@ void Exchange::Write(const Buffer& bytes) {
 
 size_t Exchange::unsent_bytes() const {
   return request_.body.size() + (connection_ != nullptr ? connection_->unsent_bytes() : 0);
+}
+
+void Exchange::StartTimeout() {
+  if (request_.timeout != std::chrono::nanoseconds::max()) {
+    deadline_.Set(request_.timeout, [this] { End(Ended::Kind::kTimeout, "timeout"); });
+  }
+}
+
+void Exchange::OnStepFinished() {
+  if (client_.options_.timeout_per_step) {
+    StartTimeout();
+  }
 }
 
 void Exchange::Begin() {
@@ -528,6 +542,7 @@ void Exchange::OnDialed(const DialResult& result) {
                            result.error == ETIMEDOUT ? "i/o timeout"
                                                      : "connect: " + ErrorText(result.error)));
   }
+  OnStepFinished();
   std::erase_if(addresses_, [&](const SocketAddress& each) { return each.text() == address; });
   if (!url_.unix_socket) {
     SetOption(fd, IPPROTO_TCP, TCP_NODELAY, 1);

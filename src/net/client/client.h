@@ -45,6 +45,10 @@ struct ClientOptions {
   std::chrono::nanoseconds redial_interval{0};  // See DialOptions::redial_interval.
   // The time limit for the TLS handshake.
   std::chrono::nanoseconds handshake_timeout = std::chrono::seconds(5);
+  // If true, ClientRequest::timeout begins anew when the TCP connection is established, and again
+  // after the TLS handshake. A silent server then takes no longer to fail, but a distant one gets
+  // the time for its round trips.
+  bool timeout_per_step = false;
   // Only a GET reuses a connection that has been idle for longer. etcd closes one after 5 seconds.
   std::chrono::nanoseconds idle_timeout = std::chrono::milliseconds(4500);
   size_t idle_max = 4;  // Maximum number of idle connections kept for each server.
@@ -128,6 +132,9 @@ class Exchange {
   friend class Client;
   class Connection;
   Exchange(Client& client, Url url, ClientRequest request, ResponseSink& sink);
+  void StartTimeout();
+  // Called when the TCP connection is established, and when the TLS handshake has finished.
+  void OnStepFinished();
   void Begin();
   void Connect();
   void OnDialed(const DialResult& result);

@@ -11,7 +11,9 @@
 namespace mainstay::net {
 namespace {
 
+using std::chrono::hours;
 using std::chrono::milliseconds;
+using std::chrono::minutes;
 
 // Records one HTTP exchange. The event loop thread fills it in while the test thread waits.
 class Record : public ResponseSink {
@@ -271,6 +273,67 @@ TEST_F(ClientTest, StreamsLargeBodiesInBothDirections) {
   EXPECT_EQ(pages.body_bytes, 5000000u);
   const std::string big = RoundTrip(url(), {.path = "/big?3000000"});
   EXPECT_EQ(big.size(), 3000004u);
+}
+
+// A server whose distance makes each step of a request take `step` on the client's clock.
+class DistantServerTest : public ClientTest, public TlsDialer, public Handler {
+ protected:
+  DistantServerTest() {
+    EXPECT_TRUE(WriteSelfSigned(dir + "/cert", dir + "/key", {"127.0.0.1"}, 1).ok());
+    context_ = NewTlsContext({.cert_file = dir + "/cert", .key_file = dir + "/key"}).value();
+    dialer_ = NewTlsDialer({.ca_file = dir + "/cert"}).value();
+    server = std::make_unique<Server>(ServerOptions{.loops = 1}, clock);
+    EXPECT_TRUE(
+        server->Listen({.address = "127.0.0.1:0", .tls = context_.get(), .http = this}).ok());
+    EXPECT_TRUE(server->Start().ok());
+    server->Accept();
+  }
+  ~DistantServerTest() override { server = nullptr; }
+
+  // Sends a request with a timeout of an hour.
+  std::string Get(bool timeout_per_step, std::chrono::minutes step) {
+    const std::string target = "https://127.0.0.1:" + std::to_string(server->ports()[0]);
+    step_ = step;
+    Record* record = nullptr;
+    OnLoop([&] {
+      records_.clear();
+      client_ =
+          std::make_unique<Client>(loop_, ClientOptions{.tls = this,
+                                                        .dial_timeout = hours(9),
+                                                        .handshake_timeout = hours(9),
+                                                        .timeout_per_step = timeout_per_step});
+      record = records_.emplace_back(std::make_unique<Record>()).get();
+      record->exchange = client_->Start(*ParseUrl(target), {.timeout = hours(1)}, *record);
+      client_clock_.Advance(step);
+    });
+    return record->Wait();
+  }
+
+  StatusOr<SSL*> NewClient(const std::string& name) override {
+    client_clock_.Advance(step_.load());
+    return dialer_->NewClient(name);
+  }
+  std::unique_ptr<StreamSink> OnRequest(Stream& stream) override {
+    client_clock_.Advance(step_.load());
+    // The client's timers must run before the response arrives.
+    OnLoop([] {});
+    OnLoop([] {});
+    return pages.OnRequest(stream);
+  }
+
+  std::unique_ptr<TlsContext> context_;
+  std::unique_ptr<TlsDialer> dialer_;
+  std::atomic<std::chrono::minutes> step_{};
+};
+
+TEST_F(DistantServerTest, OneTimeoutCoversAllSteps) {
+  EXPECT_EQ(Get(/*timeout_per_step=*/false, minutes(15)), "200 /");
+  EXPECT_EQ(Get(/*timeout_per_step=*/false, minutes(40)), HowEnded(Ended::Kind::kTimeout));
+}
+
+TEST_F(DistantServerTest, ATimeoutPerStepLimitsOnlyEachStep) {
+  EXPECT_EQ(Get(/*timeout_per_step=*/true, minutes(40)), "200 /");
+  EXPECT_EQ(Get(/*timeout_per_step=*/true, minutes(70)), HowEnded(Ended::Kind::kTimeout));
 }
 
 TEST_F(ClientTest, DistinguishesKindsOfFailure) {
