@@ -2,7 +2,8 @@
 #pragma once
 
 #include "member/repair/lineage_guard.h"
-#include "tests/unit/member/repair/guard_probes.h"
+#include "tests/support/log_recorder.h"
+#include "tests/support/wakeups.h"
 #include "tests/unit/member/repair/repair_fixture.h"
 
 namespace mainstay::member {

@@ -268,7 +268,7 @@ TEST_F(LineageGuardTest, ARefusedPeerIsAskedEachSecondUntilItHasBeenEmptied) {
 TEST_F(LineageGuardTest, ANewRefusalIsCheckedAtOnceAndEndsIfEtcdRespondsThere) {
   Start({kOurs});
   Pass(1);
-  probes::Wakeups timer(shared_.timer);
+  testing::Wakeups timer(shared_.timer);
   ASSERT_FALSE(Admit(ClaimOf(1, kTheirs)).ok());
   EXPECT_TRUE(timer.Take());
   servers_[1] = {};
@@ -297,7 +297,7 @@ TEST_F(LineageGuardTest, ARefusalNamesBothLineagesAndBlamesNoRestoreThatDidNotHa
 }
 
 TEST_F(LineageGuardTest, ARefusalIsLoggedOnceForEachMemberAndOnceForAllStrangers) {
-  const probes::Log log;
+  const testing::LogRecorder log;
   Start({kOurs});
   for (const uint64_t id : {5u, 6u, 7u, 1u, 3u, 1u}) {
     ASSERT_FALSE(Admit(ClaimOf(id, kTheirs)).ok());

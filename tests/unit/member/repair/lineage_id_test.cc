@@ -156,7 +156,7 @@ TEST_F(LineageGuardTest, TheFirstPublishEntryOfAnyMemberEndsTheUnusedStateOfARes
 }
 
 TEST_F(LineageGuardTest, AFailedWriteIsLoggedAndRepeatedButAnIdleMemberDoesNothing) {
-  const probes::Log log;
+  const testing::LogRecorder log;
   Start({kOurs});
   FailWrites(true);
   Pass(2);
@@ -164,7 +164,7 @@ TEST_F(LineageGuardTest, AFailedWriteIsLoggedAndRepeatedButAnIdleMemberDoesNothi
   FailWrites(false);
   Pass(1);
   FailWrites(true);
-  probes::Wakeups timer(shared_.timer);
+  testing::Wakeups timer(shared_.timer);
   Pass(3);
   EXPECT_EQ(log.Count("failed to write the lineage file"), 2);
   EXPECT_FALSE(timer.Take());
@@ -279,7 +279,7 @@ TEST_F(TakeoverIdTest, AnInquiryThatOutlastsARoundStillYieldsAnIdWhichIsSavedAtO
   guard_->Tick(clock_.Now(), /*ready=*/true);
   clock_.Advance(seconds(1));
   guard_->Tick(clock_.Now(), /*ready=*/true);
-  probes::Wakeups timer(shared_.timer);
+  testing::Wakeups timer(shared_.timer);
   Settle();
   ASSERT_NE(OwnLineageId(), 0u);
   EXPECT_TRUE(timer.Take());

@@ -72,7 +72,7 @@ TEST_F(SecondProcessTest, IsNoCopyOfEtcd) {
 
 TEST_F(SecondProcessTest, IsCheckedAtOnceEvenIfTheAddressIsOnRecord) {
   guard_->OnServiceAt(UrlOfServer(1));
-  probes::Wakeups timer(shared_.timer);
+  testing::Wakeups timer(shared_.timer);
   ASSERT_TRUE(IsUnavailable(Admit(second_)));
   EXPECT_TRUE(timer.Take());
   FindAtTheAddress(first_);

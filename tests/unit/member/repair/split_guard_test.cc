@@ -5,7 +5,8 @@
 #include <gmock/gmock.h>
 
 #include "base/env/disk_errors.h"
-#include "tests/unit/member/repair/guard_probes.h"
+#include "tests/support/log_recorder.h"
+#include "tests/support/wakeups.h"
 #include "tests/unit/member/repair/repair_fixture.h"
 
 namespace mainstay::member {
@@ -110,8 +111,8 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
 
 TEST_F(SplitGuardTest, AHealthyMemberChecksItsAddressOnceAndThenSleeps) {
   Start({kOurs}, /*commit=*/Index(10));
-  const probes::Log log;
-  probes::Wakeups timer(shared_.timer);
+  const testing::LogRecorder log;
+  testing::Wakeups timer(shared_.timer);
   EXPECT_TRUE(guard_->RunOnce());
   Pass(seconds(60));
   EXPECT_THAT(servers_.requests, ElementsAre("http://h2/mainstay/history"));
@@ -213,7 +214,7 @@ TEST_F(SplitGuardTest, OneNewUrlInARefusalIsSurveyedAtOnce) {
   Start();
   RefusedBy(1);
   Pass(seconds(1));
-  probes::Wakeups task(guard_->waker()), timer(shared_.timer);
+  testing::Wakeups task(guard_->waker()), timer(shared_.timer);
   guard_->NoticeRefusal({"http://h11", "http://h1"}, Contact::kRejected);
   EXPECT_TRUE(task.Take());
   EXPECT_FALSE(guard_->MayPublish());
@@ -253,7 +254,7 @@ TEST_F(SplitGuardTest, AFounderWaitsForFormerPeersButNotForOtherClusters) {
 
 TEST_F(SplitGuardTest, AFounderWaitsWhileAFormerPeerThatItCannotReachKeepsCalling) {
   StartAsFounder();
-  const probes::Log log;
+  const testing::LogRecorder log;
   CalledBy(4);
   Pass(seconds(5));
   EXPECT_FALSE(guard_->MayPublish());
@@ -567,7 +568,7 @@ TEST_F(SplitGuardTest, OnlyAVoterOfTheSameLineageCanTellAMemberToStop) {
   EXPECT_FALSE(guard_->NoticeGivingWay(MemberId(1), "0000000000000007\n"));
   EXPECT_FALSE(guard_->NoticeGivingWay(MemberId(3), "0000000000000007\nreason"));
   EXPECT_FALSE(guard_->NoticeGivingWay(MemberId(4), "0000000000000007\nreason"));
-  probes::Wakeups task(guard_->waker());
+  testing::Wakeups task(guard_->waker());
   EXPECT_TRUE(guard_->NoticeGivingWay(MemberId(1), "0000000000000007\nreason"));
   EXPECT_TRUE(task.Take());
   Pass();
