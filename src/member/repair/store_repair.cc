@@ -394,13 +394,14 @@ void StoreRepair::ContinueReplacement(MonoTime now) {
   }
   if (state_ != State::kRequesting) {
     state_.Move({State::kFenced}, State::kRequesting);
-    if (fenced_at_ != kNever && now - fenced_at_ >= kPauseMax) {
+    // The pauses end once a store has lasted. The pause before it does not count toward that.
+    if (now - requested_at_ >= kPauseMax) {
       replacements_.Reset();
     }
-    fenced_at_ = now;
     next_request_ = now + replacements_.NextPause();
   }
   if (now >= next_request_ && !request_.running() && !fallback_.running()) {
+    requested_at_ = now;
     next_request_ = now + kRequestRetryInterval;
     request_ = RequestStore();
   }

@@ -145,7 +145,7 @@ class StoreRepair {
   MonoTime next_copy_{0};  // When CopyMembers() retries after it failed to save the member list.
   // In kReadsFail, the time at which the store may be declared faulty.
   MonoTime give_up_at_ = kNever;
-  MonoTime fenced_at_ = kNever;  // The time at which this member last began to replace its store.
+  MonoTime requested_at_{0};  // The time at which this member last asked for a store.
   Backoff replacements_;
   MonoTime next_request_{0};
   LogLimit warnings_{std::chrono::minutes(1)};

@@ -183,7 +183,7 @@ TEST_F(StoreReplacementTest, NobodyIsAskedOnceAStoreIsOnItsWay) {
 TEST_F(StoreReplacementTest, EachFurtherReplacementWaitsTwiceAsLongUpToAnHour) {
   Park();
   EXPECT_EQ(AskedAfter(), Ids{1});
-  for (const int pause : {1, 2, 4, 8, 16, 32, 60}) {
+  for (const int pause : {1, 2, 4, 8, 16, 32, 60, 60}) {
     SCOPED_TRACE(pause);
     InstallStore();
     Park();
