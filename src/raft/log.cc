@@ -11,7 +11,6 @@ namespace mainstay::raft {
 Log::Log(const CoreOptions& options, InitialState* initial)
     : tail_bytes_max_(options.tail_bytes_max),
       apply_bytes_max_(options.apply_bytes_max),
-      apply_before_persisted_(options.apply_before_persisted),
       compacted_(initial->compacted),
       term_runs_(initial->term_starts.begin(), initial->term_starts.end()),
       last_(initial->compacted.index),
@@ -239,7 +238,7 @@ void Log::TrimTo(size_t bytes, Index evictable_up_to) {
 }
 
 Index Log::ApplyLimit() const {
-  return apply_before_persisted_ ? committed_ : std::min(committed_, persisted_);
+  return std::min(committed_, persisted_);
 }
 
 Index Log::ApplicableTo() const {

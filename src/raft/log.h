@@ -147,7 +147,7 @@ class Log {
   void Trim();
   void TrimTo(size_t bytes, Index evictable_up_to);
   // Returns the highest index that may be applied now. This is the commit index, capped at the last
-  // durable entry unless `apply_before_persisted_` is set.
+  // durable entry.
   Index ApplyLimit() const;
   // Returns the highest index up to which entries can be applied now without reading the WAL. If
   // the next entry to apply has been evicted from memory, returns `applying_`, the last index that
@@ -158,7 +158,6 @@ class Log {
 
   const size_t tail_bytes_max_;
   const size_t apply_bytes_max_;
-  const bool apply_before_persisted_;
 
   EntryId compacted_;
   // The ID of the first uncompacted entry of each term. TermAt() uses this list to find the term of

@@ -211,14 +211,6 @@ struct CoreOptions {
   // committed entries wait in memory. If those waiting entries also exceed this size, Core evicts
   // some and later reads them back from the WAL.
   size_t apply_bytes_max = 64 << 20;
-  // If true, a committed entry may be applied before it is durable in this member's WAL. Replies
-  // then need not wait for this member's own sync. Applying early is safe because a committed entry
-  // never changes.
-  //
-  // After a crash, the store may then contain entries that the WAL lacks. In that case, the caller
-  // must start as if it had just installed a snapshot. It sets InitialState::compacted to the
-  // store's last applied entry, passes no entries, and restarts the WAL after that entry.
-  bool apply_before_persisted = false;
   // The disk counts as stalled once a WAL sync has been pending for this many ticks. A member with
   // a stalled disk does not campaign, because it could not sync its term or its entries. Whether a
   // leader with a stalled disk hands over is up to the driver. 0 disables the check.

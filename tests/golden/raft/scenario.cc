@@ -189,7 +189,6 @@ void Scenario::MakeCluster(const Command& command) {
   options.heartbeat_ticks = static_cast<int>(command.Number("heartbeat", 1));
   options.pre_vote = command.Text("pre-vote", "yes") == "yes";
   options.check_quorum = command.Text("check-quorum", "yes") == "yes";
-  options.apply_before_persisted = command.Text("apply-before-persisted", "no") == "yes";
   options.message_bytes_max = command.Number("message-bytes", options.message_bytes_max);
   options.inflight_count_max = command.Number("inflight", options.inflight_count_max);
   options.inflight_bytes_max = command.Number("inflight-bytes", options.inflight_bytes_max);

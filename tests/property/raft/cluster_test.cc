@@ -30,7 +30,6 @@ ClusterPlan PlanFor(uint64_t seed) {
   options.uncommitted_bytes_max = 200 + random.Below(2000);
   options.tail_bytes_max = random.Below(1000);
   options.apply_bytes_max = 1 + random.Below(500);
-  options.apply_before_persisted = random.Below(2) == 0;
   options.disk_stall_ticks = random.Below(2) == 0 ? 0 : 10;
   plan.lose_directories = random.Below(3) == 0;
   return plan;

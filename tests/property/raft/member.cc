@@ -72,8 +72,7 @@ void TestMember::Start(uint64_t seed, bool omit_applied) {
   const Index end = disk_compacted_.index + disk_log_.size();
   if (!HasDurably(store_.applied) || store_.applied.index > end) {
     // The log on disk lacks the store's last applied entry. That happens if a snapshot was
-    // installed, or if entries were applied before they were persisted. Discard the log and start
-    // an empty one at the store's applied index.
+    // installed. Discard the log and start an empty one at the store's applied index.
     disk_compacted_ = store_.applied;
     disk_log_.clear();
   }

@@ -133,15 +133,6 @@ TEST(LogTest, ApplyWaitsForCommitAndForTheOwnDisk) {
   EXPECT_TRUE(log.BeginApply().empty());
 }
 
-TEST(LogTest, ApplyNeedNotWaitForTheDiskWhereThatIsAllowed) {
-  CoreOptions options = Limits();
-  options.apply_before_persisted = true;
-  Log log = Make({}, 0, 0, options);
-  log.Append(Entries(1, {1}));
-  log.CommitTo(Index(1));
-  EXPECT_EQ(log.BeginApply().size(), 1u);
-}
-
 TEST(LogTest, BytesHandedToApplyAreBounded) {
   CoreOptions options = Limits();
   options.apply_bytes_max = 2 * (Entry::kOverheadBytes + 1);
