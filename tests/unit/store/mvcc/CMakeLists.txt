@@ -1,5 +1,6 @@
 mainstay_test(mvcc_test
   SRCS key_history_test.cc many_keys_test.cc record_cache_test.cc request_test.cc index_checkpoint_test.cc store_test.cc tree_test.cc
-       range_cursor_test.cc range_result_test.cc record_cache_policy_test.cc request_decoding_test.cc txn_test.cc
+       range_cursor_test.cc range_result_test.cc record_cache_policy_test.cc
+       request_decoding_test.cc txn_test.cc
   DEPS mvcc
   SLOW_CASES ManyKeysTest.*)

@@ -127,7 +127,7 @@ TEST_F(CacheShardTest, ForgetsAMissAfterOneAndAHalfTimesItsSize) {
   for (const int distance : {5, 6}) {
     EXPECT_FALSE(Miss('a'));
     for (int i = 1; i < distance; ++i) {
-      Miss('b', /*misses_min=*/100);
+      Miss('c', /*misses_min=*/100);
     }
     EXPECT_EQ(Miss('a'), distance < 6);
   }

@@ -12,6 +12,8 @@
 namespace mainstay::mvcc::decoding {
 namespace {
 
+using mvcc::Compare;  // Another file of this target has a function of that name.
+
 // Encodes a varint field, even if it is 0.
 std::string Int(uint32_t field, int64_t value) {
   std::string out;

@@ -5,6 +5,8 @@
 namespace mainstay::mvcc::ranges {
 namespace {
 
+using mvcc::Compare;  // Another file of this target has a function of that name.
+
 std::unique_ptr<TxnRequest> Nest(std::vector<Compare> compare,
                                  std::vector<Op> success,
                                  std::vector<Op> failure = {}) {
