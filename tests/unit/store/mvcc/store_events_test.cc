@@ -1,4 +1,4 @@
-// Tests the watch events, both those that a write produces and those that are read from the history.
+// Tests the watch events that a write produces, and those that are read from the history.
 #include <gtest/gtest.h>
 
 #include "base/common/coding.h"
@@ -264,6 +264,7 @@ TEST_F(StoreEventsTest, TheFirstPartOfARevisionDescribesTheRest) {
 TEST_F(StoreEventsTest, APartEndsOnceItsOwnRevisionExceedsTheLimit) {
   WriteLargeRevision();
   const size_t one_event = sizeof(Event) + store_->View().Get("z", 4)->size();
+  EXPECT_EQ(Read(4, /*prev_kv=*/false, {.bytes_max = one_event - 1}).rest.first_sub, 1);
   const ReadView::History first = Read(3, /*prev_kv=*/false, {.bytes_max = one_event});
   EXPECT_EQ(Describe(first.batches), "3: create y=old@3; 4: create z=@4, create m=@4; ");
   EXPECT_EQ(first.last_revision, 3);
