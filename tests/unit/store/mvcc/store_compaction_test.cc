@@ -51,7 +51,7 @@ TEST_F(StoreCompactionTest, ACompactionIsRecordedAsInEtcd) {
   EXPECT_EQ(Step(), 0);
   EXPECT_EQ(meta("finishedCompactRev"), revision_two);
   EXPECT_EQ(CountEntries('x'), 0) << "it has removed nothing";
-  EXPECT_EQ(probe_.open_iterators, 0);
+  EXPECT_EQ(meter_.open_iterators, 0);
 }
 
 TEST_F(StoreCompactionTest, AStepEndsAtTheConfiguredNumberOfVersions) {
@@ -147,9 +147,9 @@ TEST_F(StoreCompactionTest, ACompactionStartsAgainAfterAnyFailedReadAndLosesNoOr
       PutWithOrigin(key);
     }
     Compact(store_->revision());
-    probe_.FailRead(nth);
+    meter_.FailRead(nth);
     const bool has_worked = store_->CompactSome(batch_);
-    has_failed = probe_.Heal();
+    has_failed = meter_.Heal();
     EXPECT_EQ(has_worked, !batch_.empty());
     EXPECT_EQ(store_->compacting(), has_failed);
     Publish();
@@ -167,7 +167,7 @@ TEST_F(StoreCompactionTest, ACompactionStartsAgainAfterAFailedReadInTheMiddleOfA
   Put("a", "");
   PutVersions({"b"}, 1100);
   Compact(store_->revision());
-  probe_.FailRead(2);  // This is the first read of the journal.
+  meter_.FailRead(2);  // This is the first read of the journal.
   EXPECT_EQ(Step(), 1000);
   for (int step = 0; step < 5 && store_->compacting(); ++step) {
     Step();

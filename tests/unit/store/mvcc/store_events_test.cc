@@ -102,7 +102,7 @@ TEST_F(StoreEventsTest, WritesAndTheHistoryYieldTheSameEvents) {
       "2: create a=1@2; 3: create b=2@3; 4: a=3@4 after 2 (a=1@2); "
       "5: delete a=@5 after 4 (a=3@4), delete b=@5 after 3 (b=2@3); 6: create a=4@6; ";
   EXPECT_EQ(Describe(events_), expected);
-  EXPECT_EQ(probe_.page_cache_reads, 0) << "the cache had all that was needed";
+  EXPECT_EQ(meter_.page_cache_reads, 0) << "the cache had all that was needed";
   for (int start = 0; start < 2; ++start, Reopen()) {
     EXPECT_EQ(Describe(Read(2, /*prev_kv=*/true).batches), expected);
     EXPECT_EQ(Describe(Read(5, /*prev_kv=*/false).batches),
@@ -139,7 +139,7 @@ TEST_F(StoreEventsTest, EventsCarryAllPreviousValuesThatAreCached) {
 }
 
 TEST_F(StoreEventsTest, ABatchTakesAtMost16PreviousValuesFromThePageCache) {
-  probe_.has_page_cache = true;
+  meter_.has_page_cache = true;
   PutMany(20, "old");
   Reopen();
   PutMany(20);
@@ -148,7 +148,7 @@ TEST_F(StoreEventsTest, ABatchTakesAtMost16PreviousValuesFromThePageCache) {
 }
 
 TEST_F(StoreEventsTest, ABatchTakesAtMost256KiBOfPreviousValuesFromThePageCache) {
-  probe_.has_page_cache = true;
+  meter_.has_page_cache = true;
   PutMany(5, std::string((64 << 10) - 17, 'v'));
   ASSERT_EQ(store_->View().LiveVersion("k1000")->bytes, 64u << 10);
   Reopen();
@@ -217,9 +217,9 @@ TEST_F(StoreEventsTest, AReadOfTheHistoryReportsEachErrorOfTheBackend) {
   Put("b", "2");
   Reopen();
   ExpectEachReadErrorIsReported([&] { return TryRead(4, /*prev_kv=*/true).status(); });
-  probe_.read_failure = NotFound("the record is gone");
+  meter_.read_failure = NotFound("the record is gone");
   ExpectEachReadErrorIsReported([&] { return TryRead(5, /*prev_kv=*/true).status(); });
-  probe_.garbles_records = true;
+  meter_.garbles_records = true;
   EXPECT_TRUE(absl::IsDataLoss(TryRead(4, /*prev_kv=*/false).status()));
 }
 

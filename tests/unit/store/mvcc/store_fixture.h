@@ -12,7 +12,7 @@
 
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
-#include "tests/unit/store/mvcc/probed_backend.h"
+#include "tests/unit/store/mvcc/metered_backend.h"
 
 namespace mainstay::mvcc {
 
@@ -27,7 +27,7 @@ class StoreTest : public testing::Test {
   StoreTest() { Reopen(); }
   void Reopen() {
     store_ = nullptr;
-    StatusOr<std::unique_ptr<Store>> opened = Store::Open(probe_, options_);
+    StatusOr<std::unique_ptr<Store>> opened = Store::Open(meter_, options_);
     ASSERT_TRUE(opened.ok()) << opened.status().ToString();
     store_ = *std::move(opened);
   }
@@ -132,13 +132,13 @@ class StoreTest : public testing::Test {
   // Runs `read` once for each of its backend reads, which then fails. It must report that error.
   void ExpectEachReadErrorIsReported(const std::function<Status()>& read) {
     for (int nth = 1;; ++nth) {
-      probe_.FailRead(nth);
+      meter_.FailRead(nth);
       const Status status = read();
-      if (!probe_.Heal()) {
+      if (!meter_.Heal()) {
         EXPECT_TRUE(status.ok() && nth > 1) << status;
         return;
       }
-      EXPECT_EQ(status, probe_.read_failure) << "read " << nth;
+      EXPECT_EQ(status, meter_.read_failure) << "read " << nth;
     }
   }
   // Returns the memory that is allocated. It is always 0 with the allocator of a sanitizer.
@@ -148,7 +148,7 @@ class StoreTest : public testing::Test {
   }
 
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();
-  ProbedBackend probe_{backend_};  // The store reaches `backend_` through it.
+  MeteredBackend meter_{backend_};  // The store reaches `backend_` through it.
   Store::Options options_{.record_cache_bytes = 1 << 20, .compaction_batch = 3};
   std::unique_ptr<Store> store_;
   backend::WriteBatch batch_;

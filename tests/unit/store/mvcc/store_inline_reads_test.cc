@@ -98,7 +98,7 @@ TEST_F(StoreTest, APointReadTakesUpTo32KiBFromThePageCacheAndCachesWhatIsReadTwi
   Reopen();
   const ReadView view = store_->View();
   EXPECT_FALSE(view.TryPointRead({.key = "a"}));
-  probe_.has_page_cache = true;
+  meter_.has_page_cache = true;
   EXPECT_FALSE(view.TryPointRead({.key = "b"}));
   for (const bool is_cached : {false, true}) {
     const RangeResult result = view.TryPointRead({.key = "a"}).value();

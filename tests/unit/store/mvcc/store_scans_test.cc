@@ -229,11 +229,11 @@ TEST_F(StoreScansTest, ASnapshotSeeksOnlyPastStretchesOf16MiBThatAreCompacted) {
   Compact(Put("c", ""));
   RevisionSnapshot snapshot = OpenSnapshot();
   std::vector<RevisionSnapshot::StoredVersion> versions;
-  probe_.reads = 0;
+  meter_.reads = 0;
   EXPECT_FALSE(snapshot.ReadEntries(SIZE_MAX, &versions).value());
   EXPECT_EQ(versions.size(), 3u);
-  EXPECT_LT(probe_.reads, 10);
-  EXPECT_EQ(probe_.seeks, 1) << "it begins after the first stretch";
+  EXPECT_LT(meter_.reads, 10);
+  EXPECT_EQ(meter_.seeks, 1) << "it begins after the first stretch";
 }
 
 }  // namespace

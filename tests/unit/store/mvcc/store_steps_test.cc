@@ -108,9 +108,9 @@ TEST_F(StoreStepsTest, AStepReleasesTheMemoryOfWhatItHasWritten) {
   in_step_ = [&] { view = store_->View(); };
   Stage("first", std::string(5000, 'v'));
   store_->DeleteRange({.key = "k", .range_end = "l"}, context_);
-  const int reads = probe_.reads;
+  const int reads = meter_.reads;
   EXPECT_EQ(store_->DeleteRange({.key = "first", .prev_kv = true}, context_).prev_kvs.size(), 1u);
-  EXPECT_EQ(probe_.reads, reads + 1) << "only the backend has that value";
+  EXPECT_EQ(meter_.reads, reads + 1) << "only the backend has that value";
   Publish();
   EXPECT_LT(store_->reader_costs().retained_bytes, 200 * sizeof(KeyRecord));
 }
@@ -119,7 +119,7 @@ TEST_F(StoreStepsTest, NoStepIsWrittenAfterAFailedRead) {
   Put("k", "v");
   Reopen();
   Stage("large", std::string(options_.step_bytes, 'v'));
-  probe_.FailRead(1);
+  meter_.FailRead(1);
   store_->DeleteRange({.key = "k", .prev_kv = true}, context_);
   EXPECT_EQ(steps_, 0);
 }
@@ -132,10 +132,10 @@ TEST_F(StoreStepsTest, NoStepIsWrittenOfAnInvalidBatch) {
 }
 
 TEST_F(StoreStepsTest, AStepThatCannotBeWrittenInvalidatesTheBatch) {
-  probe_.write_failure = ResourceExhausted("the disk is full");
+  meter_.write_failure = ResourceExhausted("the disk is full");
   Stage("large", std::string(options_.step_bytes, 'v'));
   Stage("k");
-  EXPECT_EQ(batch_.status(), probe_.write_failure);
+  EXPECT_EQ(batch_.status(), meter_.write_failure);
 }
 
 TEST_F(StoreStepsTest, AReaderBetweenStepsNeitherSeesNorSuffersFromTheCompactionOfTheBatch) {
@@ -179,7 +179,7 @@ TEST_F(StoreStepsTest, TheHistoryBetweenStepsSkipsAVersionThatTheBatchHasCompact
 TEST_F(StoreStepsTest, AStoreWritesInStepsAfterAnExchange) {
   int64_t announced = 0;
   const std::unique_ptr<Store> old = store_->Exchange(
-      Store::Open(probe_, options_).value(), [&](int64_t revision) { announced = revision; });
+      Store::Open(meter_, options_).value(), [&](int64_t revision) { announced = revision; });
   EXPECT_EQ(announced, 1);
   StageSteps(1);
   EXPECT_GT(store_->View().UsageOfPrefix("k").keys, 0) << "new readers use the newest index";
@@ -189,11 +189,11 @@ TEST_F(StoreStepsTest, StartupDiscardsAnUnfinishedBatchInStepsToo) {
   StageSteps(3);
   const auto versions = static_cast<size_t>(CountEntries('r'));
   options_.step_bytes = 4 * (RevisionEntryKey({}, false).size() + kChangeBytes);
-  probe_.writes.clear();
+  meter_.writes.clear();
   Reopen();
   std::vector<size_t> expected(versions / 4, 4);
   expected.push_back(versions % 4 + 1);  // The last one also deletes the mark.
-  EXPECT_EQ(probe_.writes, expected);
+  EXPECT_EQ(meter_.writes, expected);
   EXPECT_EQ(store_->revision(), 1);
 }
 
@@ -203,7 +203,7 @@ TEST_F(StoreStepsTest, AStartupThatCannotReadLeavesAnUnfinishedBatchToTheNext) {
   store_ = nullptr;
   ExpectEachReadErrorIsReported([&] {
     backend_ = backend_->AfterCrash();
-    const Status status = Store::Open(probe_, options_).status();
+    const Status status = Store::Open(meter_, options_).status();
     EXPECT_EQ(Store::Open(*backend_, options_).value()->revision(), 1);
     return status;
   });

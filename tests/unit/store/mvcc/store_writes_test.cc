@@ -130,8 +130,8 @@ TEST_F(StoreWritesTest, AFailedReadInvalidatesTheBatchAndTellsDamageFromAnUnread
        {std::pair(DataLoss("checksum"), true), std::pair(NotFound("record"), true),
         std::pair(Unavailable("disk"), false)}) {
     Reopen();
-    probe_.read_failure = error;
-    probe_.FailRead(1);
+    meter_.read_failure = error;
+    meter_.FailRead(1);
     store_->DeleteRange({.key = "k", .prev_kv = true}, context_);
     EXPECT_EQ(absl::IsDataLoss(batch_.status()), is_damage) << error;
     EXPECT_EQ(IsRestartNeeded(batch_.status()), !is_damage) << error;

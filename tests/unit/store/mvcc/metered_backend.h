@@ -10,10 +10,10 @@
 
 namespace mainstay::mvcc {
 
-class ProbedBackend : public backend::Backend {
+class MeteredBackend : public backend::Backend {
  public:
   // Forwards all calls to the backend that `inner` points to at the time of the call.
-  explicit ProbedBackend(const std::unique_ptr<backend::MemoryBackend>& inner) : inner_(inner) {}
+  explicit MeteredBackend(const std::unique_ptr<backend::MemoryBackend>& inner) : inner_(inner) {}
 
   // Makes the `nth` read from now fail with `read_failure`. Each move of an iterator is a read.
   void FailRead(int nth) { failing_read_ = reads + nth; }
@@ -74,19 +74,19 @@ class ProbedBackend : public backend::Backend {
  private:
   class Iterator : public backend::Iterator {
    public:
-    Iterator(const ProbedBackend& probe, std::unique_ptr<backend::Iterator> inner)
-        : probe_(probe), inner_(std::move(inner)), status_(probe.NextRead()) {
-      ++probe_.open_iterators;
+    Iterator(const MeteredBackend& meter, std::unique_ptr<backend::Iterator> inner)
+        : meter_(meter), inner_(std::move(inner)), status_(meter.NextRead()) {
+      ++meter_.open_iterators;
     }
-    ~Iterator() override { --probe_.open_iterators; }
+    ~Iterator() override { --meter_.open_iterators; }
     bool Valid() const override { return status_.ok() && inner_->Valid(); }
     void Seek(std::string_view key) override {
-      ++probe_.seeks;
-      status_ = probe_.NextRead();
+      ++meter_.seeks;
+      status_ = meter_.NextRead();
       inner_->Seek(key);
     }
     void Next() override {
-      status_ = probe_.NextRead();
+      status_ = meter_.NextRead();
       inner_->Next();
     }
     std::string_view key() const override { return inner_->key(); }
@@ -94,7 +94,7 @@ class ProbedBackend : public backend::Backend {
     Status status() const override { return status_; }
 
    private:
-    const ProbedBackend& probe_;
+    const MeteredBackend& meter_;
     const std::unique_ptr<backend::Iterator> inner_;
     Status status_;
   };
