@@ -5,4 +5,6 @@ mainstay_test(mvcc_test
        store_compaction_test.cc store_events_test.cc store_inline_reads_test.cc store_scans_test.cc
        store_sizes_test.cc store_steps_test.cc store_waiting_readers_test.cc store_writes_test.cc
   DEPS mvcc
+    checkpoint_blocks_test.cc key_record_test.cc leased_keys_test.cc open_test.cc revision_entries_test.cc tree_nodes_test.cc write_journal_test.cc
+  DEPS mvcc sim_disk
   SLOW_CASES ManyKeysTest.*)

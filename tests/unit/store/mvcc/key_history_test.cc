@@ -215,5 +215,39 @@ TEST_F(KeyHistoryTest, ToleratesSmallDisorderButNotClocksThatDisagree) {
   EXPECT_EQ(position.contradiction.value().revision, 6);
 }
 
+TEST_F(KeyHistoryTest, TheContradictionIsTheFirstWriteBeyondTheTolerance) {
+  constexpr int64_t kPoint = 200'000, kTolerated = kPoint - kTimeDisorderMaxMs;
+  PutAtTimes({kPoint + 1, kTolerated, kTolerated - 1, kTolerated - 2});
+  EXPECT_EQ(store_->View().FindTime(kPoint).value().contradiction.value().revision, 4);
+}
+
+TEST_F(KeyHistoryTest, ASearchByTimeIgnoresLaterWritesAndReleasesItsView) {
+  PutAtTimes({100});
+  ReadView view = store_->View();
+  PutAtTimes({200});
+  EXPECT_EQ(std::move(view).FindTime(300).value().revision, 2);
+  Compact(3, /*steps_max=*/10);
+  EXPECT_FALSE(store_->compacting());
+}
+
+TEST_F(KeyHistoryTest, ADeleteShowsItsLeaseOnlyWhileTheDeletedVersionIsRetained) {
+  Put("k", "v", 17);
+  store_->DeleteRange({.key = "k"}, context_);
+  Put("other");
+  Put("k", "v", 18);
+  // Returns the leases of the versions that remain when a compaction has only been requested.
+  const auto leases_after_compaction = [this](int64_t revision) {
+    Compact(revision, /*steps_max=*/0);
+    std::vector<int64_t> out;
+    for (const RetainedVersion& version : Versions({.key = "k"})) {
+      out.push_back(version.lease);
+    }
+    return out;
+  };
+  EXPECT_EQ(leases_after_compaction(2), (std::vector<int64_t>{18, 17, 17}));
+  EXPECT_EQ(leases_after_compaction(3), (std::vector<int64_t>{18, 0}));
+  EXPECT_EQ(leases_after_compaction(4), std::vector<int64_t>{18});
+}
+
 }  // namespace
 }  // namespace mainstay::mvcc
