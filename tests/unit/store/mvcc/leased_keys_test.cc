@@ -56,6 +56,14 @@ TEST_F(LeasedKeysTest, AKeyThatIsDeletedOrLosesItsLeaseBelongsToNone) {
   }
 }
 
+TEST_F(LeasedKeysTest, AKeyThatMovesFromLeaseToLeaseLeavesEachEmpty) {
+  for (int64_t lease = 1; lease <= 10; ++lease) {
+    Write("a", {.mod = lease, .lease = lease});
+    EXPECT_EQ(keys_.UsageOf(LeaseId(lease)).keys, 1);
+    EXPECT_EQ(keys_.UsageOf(LeaseId(lease - 1)), Usage());
+  }
+}
+
 TEST_F(LeasedKeysTest, OnlyAttachingOrDetachingAKeyChangesALease) {
   Write("a", {.mod = 2, .lease = 7});
   Write("b", {.mod = 3, .lease = 7});

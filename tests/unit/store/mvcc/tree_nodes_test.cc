@@ -138,6 +138,40 @@ TEST(TreeNodesTest, ASearchForChangesSkipsTheUnchangedSubtrees) {
   EXPECT_LT(visited, 100);
 }
 
+// The next two tests repeat a search so often that they would time out if it scanned the tree.
+constexpr uint64_t kLargeKeyCount = 60'000;
+
+TEST(TreeNodesTest, DeletedKeysAreSkippedWithoutAScan) {
+  NumberedTree tree;
+  LeafRun run;
+  for (uint64_t i = 0; i <= kLargeKeyCount; ++i) {
+    run.Add(tree.NewRecord(i, /*deleted=*/i < kLargeKeyCount));
+  }
+  tree.editor.BulkLoad({&run, 1});
+  const KeyRecord* const last = FindKey(tree.editor.root(), tree.Key(kLargeKeyCount));
+  TreeCursor cursor(tree.editor.root());
+  for (int i = 0; i < 100'000; ++i) {
+    cursor.Seek("");
+    ASSERT_TRUE(cursor.SkipDeleted() && cursor.record() == last);
+  }
+}
+
+TEST(TreeNodesTest, TheLargestKeyIsFoundWithoutAScanAfterLargerOnesHaveGone) {
+  NumberedTree tree;
+  LeafRun run;
+  for (uint64_t i = 0; i < kLargeKeyCount; ++i) {
+    run.Add(i % 30 == 0 ? tree.NewRecord(i) : KeyRecord::Make(tree.Key(i), {}));
+  }
+  tree.editor.BulkLoad({&run, 1});
+  for (uint64_t i = 0; i < kLargeKeyCount; i += 60) {
+    tree.Set(i, /*deleted=*/true);
+    tree.Remove(i + 30);
+  }
+  for (int i = 0; i < 10'000; ++i) {
+    ASSERT_EQ(FindLargest(tree.editor.root(), "", 1).at(0)->newest.bytes, 0u);
+  }
+}
+
 TEST(TreeNodesTest, ARemovalMakesAHintStale) {
   NumberedTree tree;
   tree.Set(1);
@@ -188,6 +222,20 @@ TEST(TreeNodesTest, ARunNeedsLittleMemoryBesideItsRecords) {
   }
   EXPECT_LT(AllocatedHeapBytes() - before, 16 * std::ssize(records) + kHeapNoiseBytes);
   tree.editor.BulkLoad({&run, 1});
+}
+
+TEST(TreeNodesTest, CopiesOfNodesTakeTheMemoryOfTheOriginalsUntilTheTreeIsDestroyed) {
+  const auto copy_all_nodes = [] {
+    NumberedTree tree;
+    tree.Load(6000, 6000);
+    const int64_t before = AllocatedHeapBytes();
+    for (uint64_t i = 0; i < 6000; i += 30) {
+      tree.Set(i);
+      tree.garbage.Free();
+    }
+    EXPECT_LT(AllocatedHeapBytes() - before, kHeapNoiseBytes);
+  };
+  EXPECT_LT(HeapBytesLeftBy(copy_all_nodes), kHeapNoiseBytes);
 }
 
 TEST(TreeNodesTest, TheGarbageAndTheTreeTogetherFreeAllMemory) {
