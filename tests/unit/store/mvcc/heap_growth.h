@@ -1,5 +1,5 @@
-// Measures the heap, for the key index, which manages its memory with malloc() and free(). A
-// sanitizer's allocator is not measured, so a test may assert only upper bounds.
+// Measures the heap. A sanitizer's allocator is not measured, so a test may assert only upper
+// bounds.
 #pragma once
 
 #include <malloc.h>

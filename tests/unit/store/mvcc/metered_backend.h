@@ -6,11 +6,11 @@
 #include <utility>
 #include <vector>
 
-#include "store/backend/backend.h"
+#include "tests/unit/store/mvcc/forwarding_backend.h"
 
 namespace mainstay::mvcc {
 
-class MeteredBackend : public backend::Backend {
+class MeteredBackend : public ForwardingBackend {
  public:
   // Forwards all calls to the backend that `inner` points to at the time of the call.
   explicit MeteredBackend(const std::unique_ptr<backend::MemoryBackend>& inner) : inner_(inner) {}
@@ -57,20 +57,6 @@ class MeteredBackend : public backend::Backend {
     return has_page_cache && inner_->ReadRecords(nullptr, {&ref, 1}, take).ok() ? out : Buffer();
   }
 
-  backend::AppliedPosition applied() const override { return inner_->applied(); }
-  Index flushed_applied_index() const override { return inner_->flushed_applied_index(); }
-  void RequestFlush() override { inner_->RequestFlush(); }
-  Status Flush() override { return inner_->Flush(); }
-  uint64_t unflushed_bytes() const override { return inner_->unflushed_bytes(); }
-  std::shared_ptr<const backend::Snapshot> NewSnapshot() const override {
-    return inner_->NewSnapshot();
-  }
-  uint64_t records_end() const override { return inner_->records_end(); }
-  uint64_t FilesBytes() const override { return inner_->FilesBytes(); }
-  Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
-    return inner_->CollectGarbage(job);
-  }
-
  private:
   class Iterator : public backend::Iterator {
    public:
@@ -99,6 +85,7 @@ class MeteredBackend : public backend::Backend {
     Status status_;
   };
 
+  backend::Backend& inner() const override { return *inner_; }
   Status NextRead() const { return ++reads == failing_read_ ? read_failure : Status(); }
 
   const std::unique_ptr<backend::MemoryBackend>& inner_;

@@ -9,11 +9,11 @@
 #include <string_view>
 #include <utility>
 
-#include "store/backend/backend.h"
+#include "tests/unit/store/mvcc/forwarding_backend.h"
 
 namespace mainstay::mvcc {
 
-class ProbedBackend : public backend::Backend {
+class ProbedBackend : public ForwardingBackend {
  public:
   // Decides the result of a Get(), and of each step of an iterator. For an iterator, `key` is the
   // lower bound.
@@ -41,30 +41,9 @@ class ProbedBackend : public backend::Backend {
     return std::make_unique<Scan>(memory->NewIterator(snapshot, lower, upper), lower, on_read);
   }
 
-  // The other methods only forward.
-  Status Write(const backend::WriteBatch& batch, backend::AppliedPosition position) override {
-    return memory->Write(batch, position);
-  }
-  backend::AppliedPosition applied() const override { return memory->applied(); }
-  Index flushed_applied_index() const override { return memory->flushed_applied_index(); }
-  void RequestFlush() override { memory->RequestFlush(); }
-  Status Flush() override { return memory->Flush(); }
-  uint64_t unflushed_bytes() const override { return memory->unflushed_bytes(); }
-  std::shared_ptr<const backend::Snapshot> NewSnapshot() const override {
-    return memory->NewSnapshot();
-  }
-  uint64_t records_end() const override { return memory->records_end(); }
-  Status ReadRecords(const backend::Snapshot* snapshot,
-                     std::span<const backend::RecordRef> refs,
-                     backend::RecordVisitor visit) const override {
-    return memory->ReadRecords(snapshot, refs, visit);
-  }
-  uint64_t FilesBytes() const override { return memory->FilesBytes(); }
-  Status CollectGarbage(const backend::GarbageCollectionJob& job) override {
-    return memory->CollectGarbage(job);
-  }
-
  private:
+  backend::Backend& inner() const override { return *memory; }
+
   class Scan : public backend::Iterator {
    public:
     Scan(std::unique_ptr<backend::Iterator> entries, std::string_view lower, const ReadHook& hook)

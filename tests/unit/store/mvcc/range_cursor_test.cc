@@ -1,21 +1,15 @@
 // Tests how a RangeCursor divides a response into chunks, and the memory and the work that a range
 // may take.
-#include <malloc.h>
 
 #include "base/common/limits.h"
 #include "store/mvcc/entries.h"
+#include "tests/unit/store/mvcc/heap_growth.h"
 #include "tests/unit/store/mvcc/range_fixture.h"
 
 namespace mainstay::mvcc::ranges {
 namespace {
 
 constexpr RangeRequest kAll{.key = kOpenEnd, .range_end = kOpenEnd};
-
-// Returns the bytes that malloc() has handed out. It is constant under a sanitizer.
-int64_t HeapBytes() {
-  const struct mallinfo2 heap = mallinfo2();
-  return static_cast<int64_t>(heap.uordblks + heap.hblkhd);
-}
 
 class RangeCursorTest : public RangeFixture {
  protected:
@@ -157,9 +151,9 @@ TEST_F(RangeCursorTest, ADetachedListPaysForTheKeyAtWhichItContinues) {
 
 TEST_F(RangeCursorTest, ACursorKeepsLittleMemoryThatItDoesNotPayFor) {
   Fill(3000);
-  const int64_t before = HeapBytes();
+  const int64_t before = AllocatedHeapBytes();
   const auto first_of_many = Sort(3000, SortTarget::kMod, /*limit=*/1);
-  EXPECT_LT(HeapBytes() - before, 16 << 10);
+  EXPECT_LT(AllocatedHeapBytes() - before, 16 << 10);
 
   RangeCursor waiting = Open(kAll);
   ASSERT_TRUE(waiting.Detach().ok());
@@ -167,7 +161,7 @@ TEST_F(RangeCursorTest, ACursorKeepsLittleMemoryThatItDoesNotPayFor) {
     BufferChain chunk;
     ASSERT_TRUE(waiting.Read(waiting.encoded_bytes() - 100, &chunk).ok());
   }
-  EXPECT_LT(HeapBytes() - before, 64 << 10);
+  EXPECT_LT(AllocatedHeapBytes() - before, 64 << 10);
 }
 
 // A selection pays in advance for each quarter by which it grows beyond 16,384 keys.

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <gtest/gtest.h>
-#include <malloc.h>
 
 #include <functional>
 #include <memory>
@@ -140,11 +139,6 @@ class StoreTest : public testing::Test {
       }
       EXPECT_EQ(status, meter_.read_failure) << "read " << nth;
     }
-  }
-  // Returns the memory that is allocated. It is always 0 with the allocator of a sanitizer.
-  static int64_t HeapBytes() {
-    const struct mallinfo2 heap = mallinfo2();
-    return static_cast<int64_t>(heap.uordblks + heap.hblkhd);
   }
 
   std::unique_ptr<backend::MemoryBackend> backend_ = backend::NewMemoryBackend();

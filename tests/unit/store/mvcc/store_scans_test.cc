@@ -3,6 +3,7 @@
 
 #include "base/common/crc32c.h"
 #include "store/mvcc/entries.h"
+#include "tests/unit/store/mvcc/heap_growth.h"
 #include "tests/unit/store/mvcc/store_fixture.h"
 
 namespace mainstay::mvcc {
@@ -132,9 +133,9 @@ TEST_F(StoreScansTest, AScanSeesTheSameBeforeAndAfterACompactionHasDeletedAnythi
 TEST_F(StoreScansTest, TheMemoryOfASnapshotDoesNotGrowWithTheCompactedHistory) {
   PutVersions("k", 2000);
   Compact(store_->revision());
-  const int64_t before = HeapBytes();
+  const int64_t before = AllocatedHeapBytes();
   const RevisionSnapshot snapshot = OpenSnapshot();
-  EXPECT_LT(HeapBytes() - before, 4000);
+  EXPECT_LT(AllocatedHeapBytes() - before, 4000);
 }
 
 TEST_F(StoreScansTest, TheHashOfAllBucketsLeavesOutOnlyWhatDiffersBetweenMembers) {

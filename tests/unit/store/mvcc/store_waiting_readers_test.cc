@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "store/mvcc/published_state.h"
+#include "tests/unit/store/mvcc/heap_growth.h"
 #include "tests/unit/store/mvcc/store_fixture.h"
 
 namespace mainstay::mvcc {
@@ -283,11 +284,11 @@ TEST_F(WaitingReaderTest, AViewIsNotExtendedToAnotherStoreOrAfterItWasCanceled) 
 }
 
 TEST_F(WaitingReaderTest, AReaderThatHasFinishedLeavesNoMemoryBehind) {
-  const int64_t before = HeapBytes();
+  const int64_t before = AllocatedHeapBytes();
   for (int i = 0; i < 1000; ++i) {
     store_->View().Hold();
   }
-  EXPECT_LT(HeapBytes() - before, 8000);
+  EXPECT_LT(AllocatedHeapBytes() - before, 8000);
 }
 
 TEST_F(WaitingReaderTest, AReaderCountsAsCanceledOnlyOnce) {
