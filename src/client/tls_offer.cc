@@ -6,6 +6,8 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include "base/x509/key_exchanges.h"
+
 namespace mainstay::client {
 namespace {
 
@@ -16,17 +18,18 @@ bool IsInGrpcLibrary(const void* code) {
          found.dli_fbase == grpc.dli_fbase;
 }
 
-// Makes gRPC connections offer the same curves and cipher suites as Go's TLS client.
+// Makes gRPC connections offer the same key exchanges and cipher suites as Go's TLS client.
 //
 // By default, gRPC offers only the curve P-256 and AES-GCM, and it has no setting for the curves.
 // With TLS 1.2, gRPC therefore cannot connect to a server with a P-384 or P-521 key, such as an
 // --auto-tls key. Some --cipher-suites settings fail too.
 void OfferWhatGoOffers(SSL* ssl) {
-  // Set the curves and cipher suites, ignoring errors. If OpenSSL rejects a list, gRPC's default
-  // stays in effect. ERR_set_mark() and ERR_pop_to_mark() discard such an error, so that a later
-  // TLS call does not report it as its own.
+  // If OpenSSL rejects a list, gRPC's default stays in effect. ERR_set_mark() and ERR_pop_to_mark()
+  // discard such an error, so that a later TLS call does not report it as its own.
   ERR_set_mark();
-  SSL_set1_groups_list(ssl, "P-256:X25519:P-384:P-521");
+  if (SSL_set1_groups_list(ssl, x509::kKeyExchanges) != 1) {
+    SSL_set1_groups_list(ssl, x509::kClassicalKeyExchanges);
+  }
   SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
   ERR_pop_to_mark();
 }

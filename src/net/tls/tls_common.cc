@@ -4,6 +4,7 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cstring>
 #include <string_view>
 
@@ -12,6 +13,7 @@
 
 #include "base/common/check.h"
 #include "base/common/log.h"
+#include "base/x509/key_exchanges.h"
 #include "base/x509/names.h"
 #include "net/tls/ca_change.h"
 #include "net/tls/tls_monitor.h"
@@ -136,6 +138,22 @@ void AllowAnyOwnChain(SSL_CTX* ctx) {
   });
 }
 
+// Offers etcd's key exchanges, as far as this OpenSSL has them. If it rejects both lists, as a FIPS
+// provider may, its own default stays in effect.
+void OfferKeyExchanges(SSL_CTX* ctx, TlsFactory::Side side) {
+  if (SSL_CTX_set1_groups_list(ctx, x509::kKeyExchanges) == 1) {
+    return;
+  }
+  SSL_CTX_set1_groups_list(ctx, x509::kClassicalKeyExchanges);
+  ERR_clear_error();
+  static std::atomic<bool> has_logged = false;
+  if (side == TlsFactory::Side::kServer && !has_logged.exchange(true)) {
+    MS_LOG(kInfo, "TLS uses no post-quantum key exchange, because this OpenSSL has none")
+        .Str("openssl-version", OpenSSL_version(OPENSSL_VERSION_STRING))
+        .Str("advice", "to get them, use Mainstay's packages, or build it with OpenSSL 3.5");
+  }
+}
+
 StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
   ERR_clear_error();
   SSL_CTX* const ctx =
@@ -145,6 +163,7 @@ StatusOr<std::shared_ptr<SSL_CTX>> NewSslContext(TlsFactory::Side side) {
   }
   SSL_CTX_set_security_level(ctx, x509::kSecurityLevel);
   AllowAnyOwnChain(ctx);
+  OfferKeyExchanges(ctx, side);
   return std::shared_ptr<SSL_CTX>(ctx, SSL_CTX_free);
 }
 
