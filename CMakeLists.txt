@@ -22,6 +22,7 @@ option(MAINSTAY_TOOLS "Build the command-line tools, the proxy and the client li
 include(CMakeDependentOption)
 cmake_dependent_option(MAINSTAY_TESTS "Build the tests (requires GoogleTest)" ON MAINSTAY_TOOLS OFF)
 option(Boost_USE_STATIC_LIBS "Link Boost.JSON statically" ON)
+option(MAINSTAY_OPTIMIZE_ALL "Fully optimize the tools and all rarely used code too, which slows the build" OFF)
 option(MAINSTAY_FUZZERS "Build the fuzzers, and count edges in all libraries (Clang only)" OFF)
 option(MAINSTAY_FAILPOINTS "Compile in the failpoints and the planted faults, with which tests can break the server" OFF)
 option(MAINSTAY_COVERAGE "Record which lines the tests execute (Clang only)" OFF)

@@ -167,6 +167,7 @@ nav:
       - internals/shadow.md
       - internals/testing.md
       - internals/release.md
+      - internals/publishing.md
       - internals/simulator.md
       - internals/mutants.md
       - internals/power-cuts.md

@@ -15,6 +15,7 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import struct
 import subprocess
 import sys
@@ -26,6 +27,7 @@ import yaml
 from tests.harness import ROOT, Process, wait_until
 from tests.harness.dns import SRV, dns_name, dns_server
 from tests.harness.docs import section_blocks
+from tests.package import key_exchanges
 
 parser = argparse.ArgumentParser(prog='tools/dev package_tests', description=__doc__)
 parser.add_argument(
@@ -537,6 +539,15 @@ class PackageTest(unittest.TestCase):
         )
         return names
 
+    def check_openssl(self, archive):
+        """Checks that each program has only the OpenSSL that the bill of materials names."""
+        document = (archive / 'sbom.spdx.json').read_text()
+        (version,) = re.findall(r'built package from: openssl ([\d.]+)', document)
+        self.assertGreaterEqual(tuple(map(int, version.split('.'))), (3, 5))
+        for program in PROGRAMS:
+            banners = re.findall(rb'OpenSSL (3\.[\d.]+) \d+ \w+', (archive / program).read_bytes())
+            self.assertEqual(set(banners), {version.encode()}, program)
+
     def check_artifacts(self, arch, emulator=''):
         """Checks that the artifacts of one architecture have the same static programs, and correct
         bills of materials.
@@ -549,24 +560,18 @@ class PackageTest(unittest.TestCase):
             self.assertLessEqual(
                 set(re.findall(r'arch=(\w+)', document.read_text())), {arch, 'all', 'source'}
             )
-        self.assertEqual(sources['deb'] & {'rocksdb', 'openssl'}, {'rocksdb'})
         self.assertLessEqual(
-            sources['deb'] | {'curl', 'glibc', 'grpc', 'jemalloc', 'nghttp2', 'openssl'},
+            {'curl', 'glibc', 'grpc', 'jemalloc', 'nghttp2', 'openssl', 'rocksdb'},
             sources['archive'],
         )
-        self.assertEqual(sources['rpm'], sources['archive'])
-        self.assertEqual(sources['own-archive'], sources['archive'])
         self.assertEqual(sources['image'], sources['archive'] | {'base-files', 'ca-certificates'})
-        self.assertRegex(
-            sh(f'dpkg-deb --field build/package/mainstay_*_{arch}.deb Depends'),
-            r'libc6 .*libcurl4.*libssl3',
-        )
-        for program in PROGRAMS:
-            sh(
-                f'cd {arch}; cmp archive/{program} rpm/usr/bin/{program}; '
-                f'cmp archive/{program} own-archive/bin/{program}; '
-                f'cmp archive/{program} image/usr/local/bin/{program}'
-            )
+        self.assertNotIn('lib', sh(f'dpkg-deb --field build/package/mainstay_*_{arch}.deb Depends'))
+        for directory in 'deb', 'rpm', 'own-archive':
+            self.assertEqual(sources[directory], sources['archive'])
+        for directory in 'deb/usr', 'rpm/usr', 'own-archive', 'image/usr/local':
+            for program in PROGRAMS:
+                sh(f'cmp {arch}/archive/{program} {arch}/{directory}/bin/{program}')
+        self.check_openssl(pathlib.Path(arch, 'archive'))
         self.assertEqual(sh(f'find {arch}/archive {arch}/image -type l'), '')
         self.assertIn(f'linux/{arch}', sh(f'{emulator} {arch}/archive/etcd --version'))
         self.own_network()
@@ -584,14 +589,8 @@ class PackageTest(unittest.TestCase):
     @needs('gdb', 'rpm2archive', 'skopeo', 'umoci')
     def test_gdb_finds_the_debug_symbols(self):
         def places_of_main():
-            return [
-                sh(
-                    'gdb -nx -batch -ex "info line main" -ex echo '
-                    f'amd64/{package}/usr/bin/{program} 2>&1'
-                )
-                for package in ('deb', 'rpm')
-                for program in PROGRAMS
-            ]
+            gdb = 'gdb -nx -batch -ex "info line main" -ex echo'
+            return [sh(f'{gdb} amd64/archive/{program} 2>&1') for program in PROGRAMS]
 
         self.unpack_all('amd64')
         self.overlay('/usr/lib', '/usr/lib')
@@ -602,7 +601,7 @@ class PackageTest(unittest.TestCase):
 
     @needs('trivy', 'pyspdxtools')
     def test_a_scanner_finds_the_same_packages_in_the_image_and_in_its_bill_of_materials(self):
-        def scan(source):
+        def scan(source, release='12'):
             report = json.loads(
                 sh(
                     f'trivy {source} --cache-dir cache --scanners license '
@@ -610,6 +609,7 @@ class PackageTest(unittest.TestCase):
                 )
             )
             self.assertEqual(report['Metadata']['OS']['Family'], 'debian')
+            self.assertEqual(report['Metadata']['OS']['Name'].partition('.')[0], release)
             return {
                 (package['Name'], package['SrcName'])
                 for result in report['Results']
@@ -619,9 +619,46 @@ class PackageTest(unittest.TestCase):
         sh('for document in build/package/*.spdx.json; do pyspdxtools -i $document; done')
         in_image = scan('image --input build/package/image')
         self.assertLessEqual(
-            {('librocksdb-dev', 'rocksdb'), ('libssl-dev', 'openssl'), ('curl', 'curl')}, in_image
+            {('librocksdb-dev', 'rocksdb'), ('openssl', 'openssl'), ('curl', 'curl')}, in_image
+        )
+        self.assertEqual(
+            scan('sbom build/package/*-debian13.spdx.json', release='13'), {('openssl', 'openssl')}
         )
         self.assertEqual(in_image, scan('sbom build/package/*-image-amd64.spdx.json'))
+
+    def key_exchanges_of(self, name, directory):
+        """Returns what the programs `etcd` and `etcdctl` in `directory` accept and offer."""
+        self.own_network()
+        urls = 'https://127.0.0.1:2379', 'https://127.0.0.1:2380', 'https://127.0.0.1:2382'
+        found = {}
+        with socket.create_server(('127.0.0.1', 2382)) as peer:
+            server = f"""{directory}/etcd --name a --data-dir {name} --auto-tls --peer-auto-tls
+                --listen-client-urls {urls[0]} --advertise-client-urls {urls[0]}
+                --listen-peer-urls {urls[1]} --initial-advertise-peer-urls {urls[1]}"""
+            member = self.background(name, server.split())
+            eventually(f'curl -fk {urls[0]}/readyz')
+            for port in 2379, 2380:
+                found[f'accepted on {port}'] = key_exchanges.accepted_by_server(port)
+                found[f'chosen on {port}'] = key_exchanges.choice_of_server(port)
+            etcdctl = f'{directory}/etcdctl --insecure-skip-tls-verify --endpoints'
+            sh(f'{etcdctl} {urls[0]} member add b --learner --peer-urls {urls[2]}')
+            found['offered to a peer'] = key_exchanges.offered_by_client(peer)
+            member.kill()
+        with socket.create_server(('127.0.0.1', 2379)) as endpoint:
+            self.background(f'{name}ctl', f'{etcdctl} {urls[0]} get a'.split())
+            found['offered by etcdctl'] = key_exchanges.offered_by_client(endpoint)
+        return found
+
+    @needs('etcd')
+    def test_key_exchanges_are_those_of_etcd(self):
+        sh('mkdir ours; tar -xzf build/package/etcd-v*-amd64.tar.gz -C ours --strip-components=1')
+        expected = self.key_exchanges_of('etcd', os.path.dirname(shutil.which('etcd')))
+        self.assertEqual(expected['chosen on 2379'], 'X25519MLKEM768')
+        self.assertEqual(self.key_exchanges_of('mainstay', 'ours'), expected)
+
+    @needs('helm')
+    def test_chart_archive_renders_with_the_image_of_the_release(self):
+        self.assertIn(f':{TAG}', sh('helm template a build/package/*.tgz --set image.repository=etcd'))
 
     @needs('skopeo', 'umoci')
     def test_image_starts_as_any_user(self):

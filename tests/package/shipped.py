@@ -1,8 +1,8 @@
 """Usage: shipped.py BIN_DIR [CTEST_ARGUMENT...]
 
 Runs ctest's tests of whole programs against the static binaries in BIN_DIR, such as an unpacked
-archive. The tests and their helper programs come from build/release, where the targets all and
-static_programs must be built.
+archive. The tests and their helper programs come from build/release, where the target all must be
+built. The archive must have been built in build/optimized.
 """
 
 import json
@@ -16,6 +16,7 @@ from tests.harness.prepare import run_or_exit
 
 BUILD = ROOT / 'build/release'
 SHIPPED = BUILD / 'shipped'
+UNSTRIPPED = ROOT / 'build/optimized/static/bin'
 PROGRAMS = 'mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy'
 NEED_LD_PRELOAD = 'disk_read_errors', 'environment_system'
 
@@ -50,7 +51,7 @@ def definitions():
             continue
         # The hardening test needs symbol tables, so it reads the static binaries from before they
         # were stripped.
-        directory = BUILD / 'static/bin' if name == 'hardening' else SHIPPED
+        directory = UNSTRIPPED if name == 'hardening' else SHIPPED
         words = ' '.join(
             f'[[{directory if word == str(BUILD / "bin") else word}]]' for word in command
         )

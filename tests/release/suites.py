@@ -214,6 +214,7 @@ def packages():
         conda.kubernetes(),
         scanners,
         unpack_promtool(),
+        helm(HELM_VERSIONS[-1]).parent,
         os.environ['PATH'],
     ]
     run('tools/dev', 'release')
@@ -231,8 +232,25 @@ def packages_quick():
     require_root('containers')
     run('tools/dev', 'install_dependencies', 'package_tests')
     run('tools/package', *(f'--only={kind}' for kind in ('archive', 'image', 'deb', 'rpm')))
-    tests = 'amd64_artifacts', 'debian_package_serves', 'any_user', 'checksums'
-    run('tools/dev', 'package_tests', debian.bare_root(12), *(f'-k{test}' for test in tests))
+    tests = 'amd64_artifacts', 'debian_package_serves', 'any_user', 'checksums', 'key_exchanges'
+    path = f'{prepare("building etcd", golang.build_etcd)}:{os.environ["PATH"]}'
+    selection = (f'-k{test}' for test in tests)
+    run('tools/dev', 'package_tests', debian.bare_root(12), *selection, PATH=path)
+
+
+def reproducible():
+    """Builds the release in build/package again, in another place, and compares all files."""
+    sums = ROOT / 'build/package/SHA256SUMS'
+    if not sums.exists():
+        cannot_run('there is nothing to compare with; run `tools/dev release` first')
+    clone = ROOT / 'build/suites/reproducible'
+    run('rm', '-rf', clone)
+    run('git', 'clone', '--quiet', ROOT, clone)
+    # A compiler cache would hand out the object files of the first build.
+    run(clone / 'tools/dev', 'release', CCACHE_DISABLE=1, TZ='Pacific/Auckland', LC_ALL='C')
+    run('diff', sums, clone / sums.relative_to(ROOT))
+    run('rm', '-rf', clone)
+    print(f'Two builds gave the same {len(sums.read_text().splitlines())} files.')
 
 
 def workflow():
@@ -249,7 +267,7 @@ def unpack_archive(preset):
     Returns the directory of its programs.
     """
     run('tools/package', '--only', 'archive', preset)
-    (archive,) = (ROOT / 'build/package').glob('*.tar.gz')
+    (archive,) = (ROOT / 'build/package').glob('etcd-*.tar.gz')
     directory = ROOT / 'build/suites' / f'archive-{preset}'
     run('rm', '-rf', directory)
     directory.mkdir(parents=True)
@@ -260,7 +278,7 @@ def unpack_archive(preset):
 def shipped():
     run('tools/dev', 'install_dependencies', 'test')
     prepare('building the tests', lambda: build_preset('release', 'all'))
-    run_python('tests/package/shipped.py', unpack_archive('release'), '-j', os.cpu_count() + 1)
+    run_python('tests/package/shipped.py', unpack_archive('optimized'), '-j', os.cpu_count() + 1)
 
 
 def other_host(preset):
@@ -359,9 +377,10 @@ SUITES = {
         packages_quick,
         'Build the amd64 artifacts, and start the package and the image (needs root).',
     ),
+    'reproducible': (reproducible, 'Build the release again, and compare it with build/package.'),
     'shipped': (shipped, 'Run the integration tests against the static binaries.'),
     'old_glibc': (
-        lambda: other_host('release'),
+        lambda: other_host('optimized'),
         'Run the static binaries on a host with glibc 2.28 (needs root).',
     ),
     'arm64': (lambda: other_host('arm64'), 'Run the arm64 binaries under qemu (needs root).'),

@@ -81,14 +81,19 @@ endif()
 
 # Lowers the optimization of a library that does little or no work for each read, write or watch event.
 # -O1 saves about 30% of the compile time. -Og saves 40%, and suffices for the command-line tools.
+# The packages are built with MAINSTAY_OPTIMIZE_ALL, and so without this saving.
 # All other libraries are appended to the global property MAINSTAY_HOT_LIBRARIES.
 function(mainstay_choose_optimization target)
   if(target MATCHES "^ms_(cli|ctl|pod|session|undelete|utl)$")
-    target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-Og>)
+    set(level -Og)
   elseif(target MATCHES "^ms_(admin|backup|bootstrap|config|fetch|main|objstore|profile|proto.*|repair|shadow|takeover|x509)$")
-    target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:-O1>)
+    set(level -O1)
   else()
     set_property(GLOBAL APPEND PROPERTY MAINSTAY_HOT_LIBRARIES ${target})
+    return()
+  endif()
+  if(NOT MAINSTAY_OPTIMIZE_ALL)
+    target_compile_options(${target} PRIVATE $<$<CONFIG:RelWithDebInfo>:${level}>)
   endif()
 endfunction()
 

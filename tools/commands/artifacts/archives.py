@@ -1,4 +1,4 @@
-"""Writes the two archives of the programs and the archive of their debug symbols."""
+"""Writes the two archives of the programs, that of their debug symbols, and that of the chart."""
 
 import re
 import shutil
@@ -43,16 +43,9 @@ def _write_etcd_archive(build):
 
 
 def write_debug_symbols(build):
-    """Writes an archive with the symbols of the static and the dynamic binaries.
-
-    A debugger finds them by build ID.
-    """
-    binaries = [
-        build.directory / directory / program
-        for directory in ('bin', 'static/bin')
-        for program in PROGRAMS
-    ]
-    for binary in binaries:
+    """Writes an archive with the symbols of the binaries. A debugger finds them by build ID."""
+    for program in PROGRAMS:
+        binary = build.directory / 'static/bin' / program
         notes = run_or_exit('env', 'LC_ALL=C', 'readelf', '--notes', binary)
         (build_id,) = re.findall(r'Build ID: (\w+)', notes)
         symbols = build.work / f'debug/.build-id/{build_id[:2]}/{build_id[2:]}.debug'
@@ -60,3 +53,9 @@ def write_debug_symbols(build):
         run_or_exit(build.cache['CMAKE_OBJCOPY'], '--only-keep-debug', binary, symbols)
         symbols.chmod(0o644)
     pack(OUT / f'mainstay-{build.version}-debug-{build.arch}.tar.gz', build.work, 'debug')
+
+
+def write_chart(build):
+    """Writes the Helm chart to an archive, as `helm package` does, but with reproducible bytes."""
+    copy = shutil.copytree(ROOT / 'deploy/helm/mainstay', build.work / 'chart/mainstay')
+    pack(OUT / f'mainstay-{build.version}.tgz', copy.parent, copy.name)

@@ -98,9 +98,7 @@ class Build:
         self.installed = self.work / 'installed/usr'
 
     def stage(self):
-        """Runs `cmake --install` into `installed`, and strips those binaries and a copy of the
-        static ones.
-        """
+        """Runs `cmake --install` into `installed`, and strips a copy of the static binaries."""
         run_or_exit(
             'env',
             f'DESTDIR={self.installed.parent}',
@@ -113,19 +111,9 @@ class Build:
         (self.work / 'static').mkdir()
         for program in PROGRAMS:
             # The server keeps its symbol table, which /debug/pprof needs for function names.
-            strip = (
-                self.cache['CMAKE_STRIP'],
-                '-R',
-                '.comment',
-                '--strip-debug' if program == 'mainstay' else '--strip-all',
-            )
-            run_or_exit(*strip, self.installed / 'bin' / program)
-            run_or_exit(
-                *strip,
-                self.directory / 'static/bin' / program,
-                '-o',
-                self.work / 'static' / program,
-            )
+            level = '--strip-debug' if program == 'mainstay' else '--strip-all'
+            source, copy = self.directory / 'static/bin' / program, self.work / 'static' / program
+            run_or_exit(self.cache['CMAKE_STRIP'], '-R', '.comment', level, source, '-o', copy)
 
     def copy_static_programs(self, directory):
         """Creates `directory` with the static binaries, under their own names and under etcd's."""
@@ -136,31 +124,17 @@ class Build:
             os.link(directory / program, directory / name)
 
     @functools.cached_property
-    def dynamic_components(self):
-        """The Components inside the dynamically linked programs: static libraries, header libraries
-        and the console's script.
-        """
-        commands = run_or_exit(
-            self.cache['CMAKE_MAKE_PROGRAM'], '-C', self.directory, '-t', 'commands', 'programs'
-        )
-        files = {
-            *re.findall(r'/usr/lib/\S*\.a\b', commands),
-            '/usr/include/boost/version.hpp',
-            '/usr/include/utf8cpp/utf8.h',
-        }
-        linked = components_with(files, self.sysroot)
-        return linked | components_with([self.cache['MAINSTAY_CHART_JS']])
-
-    @functools.cached_property
-    def static_components(self):
+    def components(self):
         """The Components inside the static programs.
 
-        tools/cmake/link_static has recorded which libraries the linker read.
+        tools/cmake/link_static has recorded which libraries the linker read. It cannot see the
+        header libraries and the console's script.
         """
         records = (
             json.loads((self.directory / f'static/contents/{program}.json').read_text())
             for program in PROGRAMS
         )
-        return self.dynamic_components | {
-            Component(**entry) for record in records for entry in record
-        }
+        linked = {Component(**entry) for record in records for entry in record}
+        headers = '/usr/include/boost/version.hpp', '/usr/include/utf8cpp/utf8.h'
+        script = components_with([self.cache['MAINSTAY_CHART_JS']])
+        return linked | components_with(headers, self.sysroot) | script

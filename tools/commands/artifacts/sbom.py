@@ -17,6 +17,8 @@ MAINSTAY_ID = 'SPDXRef-mainstay'
 # Trivy checks no Debian package unless the document has such an entry.
 DEBIAN_ID = 'SPDXRef-OperatingSystem-debian'
 RELEASE = platform.freedesktop_os_release()['VERSION_ID']
+# The source packages that tools/cmake/static.cmake takes from Debian 13 on any machine.
+FROM_DEBIAN_13 = {'openssl'}
 UNKNOWN = 'NOASSERTION'
 
 
@@ -26,7 +28,7 @@ def _entry(component):
     qualifiers = urllib.parse.urlencode(
         {
             'arch': component.architecture,
-            'distro': f'debian-{RELEASE}',
+            'distro': f'debian-{13 if component.source in FROM_DEBIAN_13 else RELEASE}',
             'upstream': f'{component.source}@{component.source_version}',
         }
     )
@@ -55,7 +57,8 @@ def _relationship(subject, kind, other):
     return {'spdxElementId': subject, 'relationshipType': kind, 'relatedSpdxElement': other}
 
 
-def _document(build, name, linked, bundled):
+def _document(build, name, linked, bundled=(), release=RELEASE):
+    """Returns the text of an SPDX document, for a scan as Debian `release`."""
     packages = [
         {
             'SPDXID': MAINSTAY_ID,
@@ -71,7 +74,7 @@ def _document(build, name, linked, bundled):
         {
             'SPDXID': DEBIAN_ID,
             'name': 'debian',
-            'versionInfo': RELEASE,
+            'versionInfo': release,
             'primaryPackagePurpose': 'OPERATING_SYSTEM',
             'supplier': 'Organization: Debian',
             'downloadLocation': UNKNOWN,
@@ -89,7 +92,7 @@ def _document(build, name, linked, bundled):
             relationships.append(_relationship(DEBIAN_ID, 'CONTAINS', packages[-1]['SPDXID']))
     digest = hashlib.sha256(json.dumps([name, build.created, packages]).encode()).digest()
     document_id = uuid.UUID(bytes=digest[:16], version=4)
-    return {
+    document = {
         'spdxVersion': 'SPDX-2.3',
         'dataLicense': 'CC0-1.0',
         'SPDXID': 'SPDXRef-DOCUMENT',
@@ -102,6 +105,7 @@ def _document(build, name, linked, bundled):
         'packages': packages,
         'relationships': relationships,
     }
+    return json.dumps(document, indent=2) + '\n'
 
 
 def write_sbom(build, name, directory, linked=(), bundled=()):
@@ -111,7 +115,7 @@ def write_sbom(build, name, directory, linked=(), bundled=()):
     `linked` are the Components whose code is in the binaries, and `bundled` are those whose files
     are in the artifact.
     """
-    text = json.dumps(_document(build, name, linked, bundled), indent=2) + '\n'
+    text = _document(build, name, linked, bundled)
     write_file(directory / 'sbom.spdx.json', text)
     write_file(OUT / f'{name}.spdx.json', text)
 
@@ -120,8 +124,13 @@ def write_sbom_and_licenses(build, name, directory, bundled=()):
     """Calls write_sbom() for an artifact with the static binaries, and adds all licenses to
     `directory`.
     """
-    write_sbom(build, name, directory, build.static_components, bundled)
+    write_sbom(build, name, directory, build.components, bundled)
+    # Trivy compares all entries of a document with the advisories for one Debian release. It would
+    # take a package from a later release for one that has every fix.
+    later = [component for component in build.components if component.source in FROM_DEBIAN_13]
+    supplement = f'mainstay-{build.version}-debian13'
+    write_file(OUT / f'{supplement}.spdx.json', _document(build, supplement, later, release='13'))
     shutil.copyfile(ROOT / 'LICENSE', directory / 'LICENSE')
     shutil.copytree('/usr/share/common-licenses', directory / 'licenses/common-licenses')
-    for component in (*build.static_components, *bundled):
+    for component in (*build.components, *bundled):
         shutil.copyfile(component.copyright, directory / 'licenses' / component.package)

@@ -18,27 +18,8 @@ def _commit_suffix(build):
     return timestamp + build.commit.replace('-', '.')
 
 
-def _shlibdeps_flags(build):
-    """Returns the flags with which dpkg-shlibdeps finds the packages of the build's shared
-    libraries.
-    """
-    if not build.sysroot:
-        return ''
-    # dpkg-shlibdeps knows no sysroots, so it gets a package database with the full paths.
-    database = shutil.copytree(f'{build.sysroot}/var/lib/dpkg', build.work / 'dpkg')
-    for files in database.glob('info/*.list'):
-        files.write_text(
-            ''.join(f'{build.sysroot}{path}\n' for path in files.read_text().splitlines())
-        )
-    return f'--admindir={database} ' + ' '.join(
-        f'-l{build.sysroot}/{lib}/{build.cpu}-linux-gnu' for lib in ('lib', 'usr/lib')
-    )
-
-
 def write_debs(build):
-    """Writes the package mainstay, with the dynamically linked binaries, and the package
-    mainstay-etcd.
-    """
+    """Writes the packages mainstay and mainstay-etcd."""
     debian = shutil.copytree(ROOT / 'deploy/debian', build.work / 'debian')
     for suffix in 'default', 'service', 'sysusers':
         shutil.copy(SYSTEMD / f'mainstay.{suffix}', debian)
@@ -59,17 +40,12 @@ def write_debs(build):
         run_or_exit(
             ROOT / 'tools/cmake/write_manual', names / 'share', *build.emulator, names / name
         )
-    write_sbom(
-        build,
-        f'mainstay_{version}_{build.arch}.deb',
-        debian / 'mainstay.sbom',
-        build.dynamic_components,
-    )
+    write_sbom_and_licenses(build, f'mainstay_{version}_{build.arch}.deb', debian / 'mainstay.sbom')
     write_sbom(build, f'mainstay-etcd_{version}_all.deb', debian / 'mainstay-etcd.sbom')
     sources = sorted(
         {
             f'{component.source} (= {component.source_version})'
-            for component in build.dynamic_components
+            for component in build.components
         }
     )
     run_or_exit(
@@ -78,7 +54,6 @@ def write_debs(build):
         f'CC={build.cpu}-linux-gnu-gcc',
         f'OUT={OUT}',
         f'BUILT_USING={", ".join(sources)}',
-        f'SHLIBDEPS_FLAGS={_shlibdeps_flags(build)}',
         'dpkg-architecture',
         '-a',
         build.arch,
@@ -90,7 +65,7 @@ def write_debs(build):
 
 
 def write_rpm(build):
-    """Writes the RPM package, with the static binaries."""
+    """Writes the RPM package."""
     release = f'1.{_commit_suffix(build)}'
     name = f'mainstay-{build.version}-{release}.{build.cpu}.rpm'
     top = build.work / 'rpm'
@@ -104,7 +79,7 @@ def write_rpm(build):
         'mainstay_version': build.version,
         'mainstay_release': release,
         'bundled': ' '.join(
-            sorted({f'bundled({component.source})' for component in build.static_components})
+            sorted({f'bundled({component.source})' for component in build.components})
         ),
     }
     run_or_exit(
