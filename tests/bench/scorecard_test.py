@@ -7,15 +7,21 @@ speed. The parts that need root or a kube-apiserver run only in `tools/dev suite
 import argparse
 import json
 import pathlib
+import tarfile
 import tempfile
 from xml.etree import ElementTree
 
 from tests import harness
-from tests.bench.scorecard import pages
-from tests.bench.scorecard.__main__ import PARTS, measure_part
+from tests.bench.scale import pages as scale_pages
+from tests.bench.scorecard import chart, headlines, pages
+from tests.bench.scorecard.__main__ import PACKAGED, PARTS, build_of, measure_part, unpack_server
 from tests.bench.scorecard.figures import ETCD, KILLED, OURS, Row
 from tests.bench.scorecard.sync_delay import SyncDelay
 from tests.bench.servers import Bench, Server
+
+
+def words_of(image):
+    return ' '.join(' '.join(ElementTree.fromstring(image).itertext()).split())
 
 
 class ScorecardTest(harness.TestCase):
@@ -111,18 +117,49 @@ class ScorecardTest(harness.TestCase):
             )
 
     def test_a_loss_reaches_the_pages(self):
-        load, figure = pages.HEADLINES[0]
+        name, load, figure = headlines.SHORT_LOADS[0]
         part = self.measure(
             [lambda candidate: [(load, {figure: 30 if candidate.name == OURS else 20})]],
             [OURS, ETCD],
             runs=1,
         )
-        readme, page, chart = pages.render({'kubernetes': part}).values()
-        self.assertIn('**behind**, 1.50 ×', readme)
+        page, image = pages.render({name: part}).values()
+        self.assertIn('**behind**, 1.50 ×', page)
         self.assertIn(load, page.split('scorecard: losses')[1].split('<!-- end')[0])
-        self.assertIn('150%', ElementTree.fromstring(chart).itertext())
+        self.assertIn('150%, a loss', words_of(image))
+        self.assertIn(f'{part["versions"][OURS]} ({part["build"]} build)', words_of(image))
         for name in PARTS:
             self.assertIn(f'<!-- scorecard: {name} -->', page)
+
+    def test_every_bar_of_the_chart_has_a_saved_result(self):
+        image = pages.draw_chart(json.loads(pages.RESULTS.read_text()))
+        self.assertNotIn('not measured', words_of(image))
+        for heading, _ in headlines.STEADY_RUNS.values():
+            self.assertIn(heading, words_of(image))
+
+    def test_the_chart_says_that_a_steady_run_failed(self):
+        runs = json.loads(scale_pages.RESULTS.read_text())
+        runs['real-size'][OURS]['failure'] = 'The run was interrupted.'
+        self.assertIn('Mainstay failed', words_of(chart.draw(headlines.groups({}, runs))))
+
+    def test_the_chart_does_not_compare_runs_on_different_machines(self):
+        runs = json.loads(scale_pages.RESULTS.read_text())
+        runs['real-size'][ETCD]['machine'] = '1 cores, 1 GiB'
+        real_size, *_ = headlines.groups({}, runs)
+        self.assertEqual({row.cell(ETCD) for row in real_size.rows}, {'not measured'})
+
+    def test_the_server_comes_from_mainstays_own_archive(self):
+        for name in 'mainstay-1.2.3-linux-amd64', 'etcd-v3.7.4-mainstay.1.2.3-linux-amd64':
+            (self.dir / 'content').write_text(name)
+            with tarfile.open(self.dir / f'{name}.tar.gz', 'w:gz') as archive:
+                archive.add(self.dir / 'content', f'{name}/bin/mainstay')
+        server = unpack_server(self.dir, self.dir / 'unpacked')
+        self.assertEqual(server.read_text(), 'mainstay-1.2.3-linux-amd64')
+
+    def test_only_the_unpacked_server_counts_as_packaged(self):
+        self.assertEqual(build_of(PACKAGED / 'bin/mainstay'), 'packaged')
+        self.assertEqual(build_of(harness.ROOT / 'build/release/bin/mainstay'), 'ordinary')
+        self.assertEqual(build_of(self.dir / 'mainstay'), 'custom')
 
     def test_pages_show_the_saved_results(self):
         for path, text in pages.render(json.loads(pages.RESULTS.read_text())).items():

@@ -5,6 +5,7 @@ See docs/internals/scale-run.md.
 
 import argparse
 import dataclasses
+import json
 import os
 import pathlib
 import shutil
@@ -13,6 +14,7 @@ import time
 
 from tests.bench.endurance.records import Records
 from tests.bench.endurance.verdict import FEWEST_SAMPLES
+from tests.bench.scorecard import pages as scorecard
 from tests.bench.servers import Bench, say
 from tests.harness import ROOT
 from tests.harness.prepare import build_preset, prepare, run_or_exit
@@ -144,6 +146,7 @@ def main():
             (options.out / 'scale.svg').write_text(image)
     if options.publish:
         pages.publish(runs)
+        scorecard.CHART.write_text(scorecard.draw_chart(json.loads(scorecard.RESULTS.read_text())))
     sys.exit(1 if OURS in runs and pages.result_of(runs[OURS])['failure'] else 0)
 
 

@@ -69,10 +69,11 @@ class Plan:
             if self.kind == ALONE
             else f'It gets {self.writes_per_second:,.0f} writes a second'
         )
+        cut = f'\n**Values have only {100 * self.values:g}% of their real size.**'
         return (
             f'The store has {self.size * self.nodes:,.0f} nodes, {self.pods:,} pods and '
             f'{self.events:,} Events. {load}.\nThat is the profile of {self.nodes:,} nodes '
-            f'with these scale factors:\n{self.factors()}.'
+            f'with these scale factors:\n{self.factors()}.{cut if self.values < 1 else ""}'
         )
 
     def disk_bytes(self):

@@ -1,5 +1,5 @@
 """Measures Mainstay beside etcd in about 35 minutes, and writes the figures of docs/benchmarks.md
-and of the README.
+and the README's chart.
 
 Each measured part replaces that part in the results file. The exit status is 1 if a selected part
 has a failure.
@@ -11,6 +11,7 @@ import functools
 import json
 import os
 import pathlib
+import shutil
 import signal
 import sys
 import time
@@ -37,6 +38,7 @@ PARTS = {
     'slow_disks': slow_disks.TRIALS,
 }
 TRIAL_SECONDS_MAX = 300
+PACKAGED = ROOT / 'build/benchmarks/packaged'  # The unpacked archive.
 
 
 @contextlib.contextmanager
@@ -71,6 +73,13 @@ def run_trial(trial, candidate, part):
         )
 
 
+def build_of(binary):
+    """Returns the name of the build that a Mainstay server comes from, for the results."""
+    builds = {PACKAGED: 'packaged', ROOT / 'build/release': 'ordinary'}
+    names = {(path / 'bin/mainstay').resolve(): name for path, name in builds.items()}
+    return names.get(binary.resolve(), 'custom')
+
+
 def measure_part(trials, bench, servers, options):
     """Runs each trial on all servers in turn, and returns the part's results.
 
@@ -82,6 +91,7 @@ def measure_part(trials, bench, servers, options):
         'runs': options.runs,
         'scale': options.scale,
         'versions': {name: version_of(binary) for name, binary in servers.items()},
+        'build': build_of(servers[OURS]),
         'failures': [],
         'loads': {},
     }
@@ -98,16 +108,32 @@ def measure_part(trials, bench, servers, options):
     return part
 
 
+def unpack_server(packages, directory):
+    """Replaces `directory` with the content of Mainstay's archive in `packages`.
+
+    Returns the path of the server.
+    """
+    (archive,) = packages.glob('mainstay-*-linux-*.tar.gz')
+    if directory.exists():
+        shutil.rmtree(directory)
+    directory.mkdir(parents=True)
+    run_or_exit('tar', '-xf', archive, '-C', directory, '--strip-components=1')
+    return directory / 'bin/mainstay'
+
+
 def find_servers(options):
     """Returns the binaries by name. Builds Mainstay and etcd unless the command line names them."""
     servers = {OURS: None, ETCD: None}
     servers |= {name: pathlib.Path(path).resolve() for name, path in options.servers}
     if not servers[OURS]:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
-        binaries = prepare(
-            'building Mainstay', lambda: build_preset('release', 'programs', 'load', 'kubeload')
+        prepare(
+            'building the load generators',
+            lambda: build_preset('release', 'programs', 'load', 'kubeload'),
         )
-        servers[OURS] = binaries / 'mainstay'
+        package = ROOT / 'tools/package', '--only', 'archive'
+        prepare('packaging Mainstay', lambda: run_or_exit(*package, cwd=ROOT))
+        servers[OURS] = unpack_server(ROOT / 'build/package', PACKAGED)
     if not servers[ETCD]:
         # golang.build_etcd() turns off inlining, so its binary would be unfair to measure.
         servers[ETCD] = ROOT / 'build/benchmarks/etcd'
@@ -123,7 +149,10 @@ def parse_options():
         metavar='NAME=BINARY',
         nargs='*',
         type=lambda text: text.split('=', 1),
-        help=f'the servers to measure; {OURS} and {ETCD} are built unless they are named',
+        help=(
+            f'the servers to measure; unless they are named, {ETCD} is built, and {OURS} comes '
+            'from tools/package, which replaces build/package'
+        ),
     )
     parser.add_argument(
         '--only',

@@ -1,6 +1,6 @@
 """Turns results into text.
 
-A page receives the block NAME between `<!-- scorecard: NAME -->` and `<!-- end -->`.
+The page receives the block NAME between `<!-- scorecard: NAME -->` and `<!-- end -->`.
 """
 
 import collections
@@ -8,25 +8,15 @@ import json
 import re
 
 from tests.bench import report
+from tests.bench.scale import pages as scale_pages
 from tests.harness import ROOT
 
-from . import chart
-from .figures import AHEAD, BEHIND, ETCD, OURS, TIE, UNKNOWN, Row, rows_of
+from . import chart, headlines
+from .figures import BEHIND, ETCD, OURS, rows_of
 
-RESULTS = ROOT / 'tests/bench/results.json'  # The results that the pages show.
-PAGES = [ROOT / 'README.md', ROOT / 'docs/benchmarks.md']
+RESULTS = ROOT / 'tests/bench/results.json'  # The results that the page and the chart show.
+PAGE = ROOT / 'docs/benchmarks.md'
 CHART = ROOT / 'docs/images/benchmarks.svg'
-# The rows of the README and of the chart.
-HEADLINES = [
-    ('Kubernetes, 2,500 pods, 730 writes/s', 'CPU time per write, µs'),
-    ('Kubernetes, 2,500 pods, 730 writes/s', 'Disk writes per write, KB'),
-    ('Repeated lists of 80 MB of pods', 'CPU time, ms'),
-    ('First list of 1 GB after a restart', 'Time, ms'),
-    ('1 GB of pods with history', 'Disk space with the WAL, MB'),
-    ('An API server starts on 50,000 pods', 'Memory, MB'),
-    ('Flood of 20 × 500 small puts', "Quiet client's p99, ms"),
-    ('The leader is killed (SIGKILL)', 'Pause of writes, ms'),
-]
 
 
 def save_results(path, results):
@@ -58,15 +48,6 @@ def table(rows, others=(ETCD,)):
     )
 
 
-def tally(rows, other=ETCD):
-    counts = collections.Counter(row.verdict(other) for row in rows)
-    failed = f' Runs of {counts[UNKNOWN]} failed.' if counts[UNKNOWN] else ''
-    return (
-        f'Of {len(rows)} figures, Mainstay is ahead of {other} in {counts[AHEAD]}, '
-        f'tied in {counts[TIE]} and behind in {counts[BEHIND]}.{failed}'
-    )
-
-
 def conditions(results):
     """Returns a table that says what was measured when.
 
@@ -75,13 +56,14 @@ def conditions(results):
     groups = collections.defaultdict(list)
     for name, part in results.items():
         versions = part['versions']
-        group = part['date'], versions[OURS], versions[ETCD], part['machine'], str(part['runs'])
+        servers = versions[OURS], part['build'], versions[ETCD]
+        group = part['date'], *servers, part['machine'], str(part['runs'])
         groups[group].append(name)
 
     rows = [
         [', '.join(names) if len(groups) > 1 else 'all', *group] for group, names in groups.items()
     ]
-    return report.table(['Parts', 'Date', OURS, ETCD, 'Machine', 'Runs'], rows)
+    return report.table(['Parts', 'Date', OURS, 'Build', ETCD, 'Machine', 'Runs'], rows)
 
 
 def part_block(part):
@@ -91,29 +73,26 @@ def part_block(part):
     return block
 
 
+def draw_chart(results):
+    """Returns the README's chart, which also shows the published scale runs."""
+    return chart.draw(headlines.groups(results, json.loads(scale_pages.RESULTS.read_text())))
+
+
 def render(results):
-    """Returns the new text of each page and of the chart, by path.
+    """Returns the new text of the page and of the chart, by path.
 
     They show only Mainstay and etcd.
     """
-    rows = rows_of(*results.values())
-    by_name = {(row.load, row.figure): row for row in rows}
-    headlines = [by_name.get(name, Row(*name, runs={}, planned_runs=1)) for name in HEADLINES]
     blocks = {name: part_block(part) for name, part in results.items()} | {
-        'headlines': table(headlines),
-        'tally': tally(rows),
         'conditions': conditions(results),
-        'losses': table([row for row in rows if row.verdict() == BEHIND]),
+        'losses': table([row for row in rows_of(*results.values()) if row.verdict() == BEHIND]),
     }
 
     def fill(marked):
         return f'{marked[1]}\n\n{blocks.get(marked[2], "This part has not been measured.")}\n\n'
 
-    texts = {
-        page: re.sub(r'(?s)(<!-- scorecard: (\w+) -->).*?(?=<!-- end -->)', fill, page.read_text())
-        for page in PAGES
-    }
-    return texts | {CHART: chart.draw(headlines)}
+    page = re.sub(r'(?s)(<!-- scorecard: (\w+) -->).*?(?=<!-- end -->)', fill, PAGE.read_text())
+    return {PAGE: page, CHART: draw_chart(results)}
 
 
 def terminal_report(results):
@@ -130,6 +109,5 @@ def terminal_report(results):
         sections += [
             f'## Where Mainstay loses to {other}',
             table([row for row in rows if row.verdict(other) == BEHIND], [other]),
-            tally(rows, other),
         ]
     return '\n\n'.join(sections)
