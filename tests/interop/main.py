@@ -156,6 +156,7 @@ def define_steps(binaries, seed, full):
         'partial_table': Step(python('tests.partial_failures.report_test', '-v')),
         'power_checks': Step(python('tests.power_cuts.checks_test', '-v')),
         'runner': Step(python('tests.harness.steps_test', '-v')),
+        'readme': Step(python('tests.release.readme_test', '-v')),
         'verdicts': Step(python('tests.upstream.kubernetes_integration.results_test', '-v')),
         'gate': Step(python('tests.release.gate_test', '-v')),
     }

@@ -114,24 +114,17 @@ def _console_check(markdown):
     blocks = ''.join(re.findall(r'(?ms)^```console\n(.*?)^```', markdown))
     examples = re.findall(r'(?m)^\$ (.*)\n((?:[^$].*\n)*)', blocks)
     assert examples, 'the README shows no commands with their output'
-    script = ''
-    for command, output in examples:
-        # Only the lines after an omission are compared.
-        _, omission, shown = output.rpartition('...\n')
-        lines = len(shown.splitlines()) if omission else '+1'
-        script += (
-            f'{command} >/tmp/output\n'
-            f'tail -n {lines} /tmp/output >/tmp/shown\n'
-            f'diff - /tmp/shown <<"END"\n{shown}END\n'
-        )
-    return script
+    return ''.join(
+        f'{command} >/tmp/output\ndiff - /tmp/output <<"END"\n{output}END\n'
+        for command, output in examples
+    )
 
 
 def follow_readme(version):
-    """Runs the README's two commands and its first examples in a clone of the current commit in a
-    bare Debian.
+    """Runs the README's two commands and its first example in a clone of the current commit in a
+    bare Debian. readme.py runs the rest.
     """
-    readme = (ROOT / 'README.md').read_text()
+    readme, _ = (ROOT / 'README.md').read_text().split('\n## Use it\n')
     quickstart, test = (
         line.split('#')[0].strip() for line in docs.shell_commands(readme).splitlines()[:2]
     )

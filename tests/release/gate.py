@@ -19,6 +19,7 @@ COMMANDS = {
     'packages': 'tools/dev suite packages_quick',
     'kubeadm': 'tools/dev kubeadm --package build/package quorum-loss',
     'chart': 'tools/dev chart_tests --quick',
+    'readme': 'tools/dev suite readme',
     'upgrade': 'tools/dev upgrade_tests',
     'scale': 'tools/dev scale --quick',
     'year': 'tools/dev year --quick',

@@ -17,7 +17,7 @@ from tests.harness import ROOT, Cluster, conda, golang, set_bin_dir
 from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
 from tests.harness.steps import exit_on_sigterm, seed_of_commit
 from tests.helm.kubernetes_cluster import HELM_VERSIONS, helm
-from tests.release import debian
+from tests.release import debian, readme
 
 
 def run(*command, **env):
@@ -299,6 +299,12 @@ def follow_readme(version):
     debian.follow_readme(version)
 
 
+def readme_walk():
+    require_root('a network namespace')
+    build_programs('namespaces')
+    readme.use_it()
+
+
 def conda_forge():
     if not shutil.which('micromamba'):
         cannot_run('the build with conda-forge needs micromamba in the PATH')
@@ -384,6 +390,7 @@ SUITES = {
         'Run the static binaries on a host with glibc 2.28 (needs root).',
     ),
     'arm64': (lambda: other_host('arm64'), 'Run the arm64 binaries under qemu (needs root).'),
+    'readme': (readme_walk, 'Follow the README from "Use it" to its end (needs root).'),
     'debian12': (
         lambda: follow_readme(12),
         "Run the README's commands in a bare Debian 12 (needs root).",
