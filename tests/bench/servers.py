@@ -49,6 +49,16 @@ def version_of(binary):
     return f'commit {lines["Git SHA"]}' if 'Mainstay Version' in lines else lines['etcd Version']
 
 
+def build_of(binary):
+    """Returns how the server `binary` was built, as far as the file shows it."""
+    content = pathlib.Path(binary).read_bytes()
+    # The name of the dynamic loader follows the ELF headers.
+    linking = 'dynamically' if b'/ld-linux' in content[:4096] else 'statically'
+    signs = {'failpoints': b'GOFAIL_HTTP', 'ASan': b'__asan_init', 'TSan': b'__tsan_init'}
+    extras = ' and '.join(name for name, sign in signs.items() if sign in content)
+    return f'{linking} linked' + (f', with {extras}' if extras else '')
+
+
 def machine():
     memory = os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE')
     return f'{len(os.sched_getaffinity(0))} cores, {memory / 2**30:.0f} GiB'

@@ -51,10 +51,15 @@ def console_commands(page, heading):
     return re.findall(r'^[$#] (.*\n)', blocks, re.MULTILINE)
 
 
-def publish_result(page, name, text):
-    """Writes `text` between `<!-- result: name -->` and `<!-- end -->` in docs/`page`."""
-    path = ROOT / 'docs' / page
+def with_result(markdown, name, text):
+    """Returns `markdown` with `text` between `<!-- result: name -->` and `<!-- end -->`."""
     marked = rf'(?s)(?<=<!-- result: {name} -->).*?(?=<!-- end -->)'
-    content, count = re.subn(marked, lambda _: f'\n\n{text.strip()}\n\n', path.read_text())
-    assert count == 1, f'docs/{page} has {count} places for the result "{name}"'
-    path.write_text(content)
+    content, count = re.subn(marked, lambda _: f'\n\n{text.strip()}\n\n', markdown)
+    assert count == 1, f'the page has {count} places for the result "{name}"'
+    return content
+
+
+def publish_result(page, name, text):
+    """Writes `text` as the result `name` into docs/`page`."""
+    path = ROOT / 'docs' / page
+    path.write_text(with_result(path.read_text(), name, text))

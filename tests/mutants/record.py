@@ -15,6 +15,9 @@ import textwrap
 import tomllib
 
 from tests.harness.process import ROOT
+from tests.release.results import Run
+
+from .tree import TESTS
 
 DRAWS = ROOT / 'tests/mutants/draws.json'
 HARMLESS = ROOT / 'tests/mutants/harmless.toml'
@@ -32,7 +35,7 @@ def harmless():
 
 
 def save(draws, existing_keys):
-    """Brings the states of the survivors up to date, and writes draws.json and the page.
+    """Brings the states of the survivors up to date, and writes draws.json and the pages.
 
     `existing_keys` are the keys of all mutants that the present source offers.
     """
@@ -46,6 +49,22 @@ def save(draws, existing_keys):
     DRAWS.write_text(json.dumps(draws, indent=1) + '\n')
     marked = r'(?s)(?<=<!-- mutants: results -->).*?(?=<!-- end -->)'
     PAGE.write_text(re.sub(marked, lambda _: f'\n\n{_results(draws)}\n\n', PAGE.read_text()))
+    _record(*list(draws.items())[-1])
+
+
+def _record(seed, draw):
+    """Records a draw for the page on testing."""
+    states = collections.Counter(state.split()[0] for state in draw['survivors'].values())
+    drawn = sum(draw['drawn'].values())
+    summary = (
+        f'the tests of that commit caught {_share(drawn - states.total(), drawn)}; the others: '
+        f'{states["harmless"]} harmless, {states["caught"]} caught later, '
+        f'{states["changed"]} since removed and {states["open"]} still open'
+    )
+    complete = sum(ran == total for ran, total in draw['tests'].values())
+    conditions = f'seed {seed}, with all cases of {complete} of the {len(TESTS)} tests that count'
+    stamp = {'version': f'commit {draw["commit"]}', 'date': draw['date']}
+    Run('mutants', stamp, conditions).finish(None, summary)
 
 
 def _share(part, whole):

@@ -221,6 +221,7 @@ class PackageTest(unittest.TestCase):
         sh(
             f"""rm build/package; mkdir -m 700 keys docs tools tools/commands
                cp {ROOT}/tools/dev tools; cp {ROOT}/tools/commands/release tools/commands
+               echo '#!/bin/sh' >tools/commands/results; chmod +x tools/commands/results
                gpg --batch --passphrase '' --quick-generate-key signer ed25519; """
             f"""gpg --export >signer.gpg
                echo 'install -D -t build/package README.md; cd build/package; """

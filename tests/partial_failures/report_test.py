@@ -63,9 +63,7 @@ class ReportTest(unittest.TestCase):
         ]
         misses = report.misses(results)
         self.assertEqual(misses, ['a: the goal contained', 'b: more requests failed than on etcd'])
-        with self.assertRaises(SystemExit) as raised:
-            run.exit_unless_passed(results, misses)
-        self.assertEqual(raised.exception.code, 1)
+        self.assertFalse(run.has_passed(results, misses))
 
     def test_only_a_disturbed_miss_is_repeated_and_only_once(self):
         for enforce, met, stall, runs in [
@@ -120,23 +118,18 @@ class ReportTest(unittest.TestCase):
             self.assertEqual([result['server'] for result in results], ['etcd', 'mainstay'])
             self.assertEqual(report.misses(results), misses)
 
-    def test_exit_status(self):
-        run.exit_unless_passed([result('a', 'etcd'), result('b', 'etcd', 'not applicable')])
-        for outcomes, status in [
-            (['safe', 'unsafe'], 1),
-            (['error'], 1),
-            (['cannot run', 'unsafe'], 1),
-            (['safe', 'cannot run'], 77),
-        ]:
-            with (
-                self.subTest(outcomes),
-                self.assertRaises(SystemExit) as raised,
-                contextlib.redirect_stdout(io.StringIO()),
-            ):
-                run.exit_unless_passed(
-                    [result('a', 'etcd', outcome, error='no tun') for outcome in outcomes]
-                )
-            self.assertEqual(raised.exception.code, status)
+    def test_verdict(self):
+        def has_passed(*outcomes):
+            results = [result('a', 'etcd', outcome, error='no tun') for outcome in outcomes]
+            return run.has_passed(results, misses=[])
+
+        self.assertTrue(has_passed('safe', 'not applicable'))
+        self.assertFalse(has_passed('safe', 'unsafe'))
+        self.assertFalse(has_passed('error'))
+        self.assertFalse(has_passed('cannot run', 'unsafe'))
+        with self.assertRaises(SystemExit) as raised, contextlib.redirect_stdout(io.StringIO()):
+            has_passed('safe', 'cannot run')
+        self.assertEqual(raised.exception.code, 77)
 
 
 if __name__ == '__main__':

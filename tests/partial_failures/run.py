@@ -20,6 +20,7 @@ from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
 from tests.harness.steps import Step, exit_on_sigterm, run_step
 from tests.partial_failures import report
+from tests.release.results import Run, add_publish_option, stamp_of
 
 # The short form has one fault of each mechanism. None of them depends on chance or on the speed of
 # the machine.
@@ -77,6 +78,7 @@ def parse_arguments():
     parser.add_argument(
         '--list', action='store_true', help='describe the scenarios, and do not run them'
     )
+    add_publish_option(parser)
     parser.add_argument(
         'names',
         metavar='SCENARIO',
@@ -86,6 +88,8 @@ def parse_arguments():
     args = parser.parse_args()
     if args.jobs < 1 or args.fault_seconds < 0:
         parser.error('--jobs and --fault-seconds must be positive')
+    if args.publish and args.server == 'etcd':
+        parser.error('only results of Mainstay are published; use --server both')
     if args.quick:
         args.names = args.names or QUICK_SCENARIOS
         args.fault_seconds = args.fault_seconds or QUICK_FAULT_S
@@ -247,16 +251,17 @@ def run_all(program, scenarios, compared, binaries, args, on_result):
         interrupted.clear()
 
 
-def exit_unless_passed(results, misses=()):
-    """Exits with 1 if a scenario failed or there are `misses`.
+def has_passed(results, misses):
+    """Returns False if a scenario failed or there are `misses`.
 
-    Otherwise exits through cannot_run if the machine lacks something.
+    Otherwise exits through cannot_run if the machine lacks something, or returns True.
     """
     if misses or any(result['outcome'] in ('unsafe', 'error') for result in results):
-        sys.exit(1)
+        return False
     lacking = {result['error'] for result in results if result['outcome'] == 'cannot run'}
     if lacking:
         cannot_run('; '.join(sorted(lacking)))
+    return True
 
 
 def main():
@@ -292,14 +297,21 @@ def main():
         summary = {'goals': report.count_goals(results, catalog['goals']), 'results': results}
         (args.out / 'results.json').write_text(json.dumps(summary, indent=1) + '\n')
 
-    run_all(program, scenarios, compared, binaries, args, record)
-    if not args.quick:
-        print(report.tables(results, catalog['goals']))
-    misses = report.misses(results) if args.enforce_goals else []
-    for miss in misses:
-        print(f'MISSED {miss}')
-    print(report.last_line(results, [] if args.quick else catalog['goals']))
-    exit_unless_passed(results, misses)
+    stamp = stamp_of(binaries['mainstay'][1]) if args.publish else None
+    duration = f'{args.fault_seconds} s' if args.fault_seconds else 'the default duration'
+    conditions = f'faults of {duration}, {args.jobs} scenarios at once'
+    with Run('partial_failures', stamp, conditions, only=args.names) as run:
+        run_all(program, scenarios, compared, binaries, args, record)
+        if not args.quick:
+            print(report.tables(results, catalog['goals']))
+        misses = report.misses(results) if args.enforce_goals else []
+        for miss in misses:
+            print(f'MISSED {miss}')
+        summary = report.last_line(results, [] if args.quick else catalog['goals'])
+        print(summary)
+        passed = has_passed(results, misses)
+        run.finish(passed, summary)
+    sys.exit(0 if passed else 1)
 
 
 if __name__ == '__main__':

@@ -79,10 +79,15 @@ def phase_table(results):
     return table(header, [[name, *map(str, counts)] for name, *counts in rows])
 
 
+def size_of(results):
+    """Returns the numbers of cuts and writes, as a part of a sentence."""
+    writes = sum(result['writes'] for result in _rounds(results))
+    return f'{count_cuts(results):,} cuts among {writes:,} acknowledged writes'
+
+
 def summary(results):
     """Returns the outcome of the run in a few sentences."""
-    writes = sum(result['writes'] for result in _rounds(results))
-    size = f'{count_cuts(results):,} cuts among {writes:,} acknowledged writes'
+    size = size_of(results)
     if found := problems(results):
         return f'**The run failed** in {len(found)} ways. It made {size}.'
     return (

@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 
 from tests.harness import ROOT, docs
 from tests.harness.prepare import cannot_run, prepare, run_or_exit
@@ -122,7 +123,7 @@ def _console_check(markdown):
 
 def follow_readme(version):
     """Runs the README's two commands and its first example in a clone of the current commit in a
-    bare Debian. readme.py runs the rest.
+    bare Debian. readme.py runs the rest. Returns a line with the durations of the commands.
     """
     readme, _ = (ROOT / 'README.md').read_text().split('\n## Use it\n')
     quickstart, test = (
@@ -135,7 +136,9 @@ def follow_readme(version):
     run_or_exit('git', 'clone', '--no-hardlinks', ROOT, f'{root}{CLONE}')
     # The installation needs the network. The member then gets a network of its own, because it uses
     # port 2379, where this machine may have a server with real data.
+    began = time.monotonic()
     _run_inside(root, f'{quickstart} --version')
+    quickstart_minutes = (time.monotonic() - began) / 60
     _run_inside(
         root,
         f"""{quickstart} >/tmp/server.log 2>&1 &
@@ -145,6 +148,9 @@ def follow_readme(version):
                           done\n{_console_check(readme)}kill $!""",
         network=False,
     )
+    began = time.monotonic()
     _run_inside(root, test)
+    test_minutes = (time.monotonic() - began) / 60
     run_or_exit('rm', '-rf', '--one-file-system', root)
     print(f"The README's commands work in a bare Debian {version}.")
+    return f'`{quickstart}` took {quickstart_minutes:.0f} minutes, and `{test}` {test_minutes:.0f}'

@@ -18,6 +18,7 @@ from tests.harness.steps import (
     seed_of_commit,
     select_steps,
 )
+from tests.release.results import Run, add_publish_option, stamp_of
 
 CRASH = golang.TOOLS / 'crash'
 
@@ -64,6 +65,7 @@ def main():
         type=int,
         help='the seed of the load and the faults (default: derived from the commit)',
     )
+    add_publish_option(parser)
     parser.add_argument('steps', metavar='STEP', nargs='*', help='the steps to run (default: all)')
     args = parser.parse_args()
     exit_on_sigterm()
@@ -77,15 +79,20 @@ def main():
     etcds = []
     if 'full_store' in names:
         etcds = prepare('building etcd', build_etcds)
-    failed = 0
-    for version in releases.RELEASES:
-        old = prepare(
-            f'building release {version}', functools.partial(releases.build_release, version)
-        )
-        print(f'== testing with release {version} and --seed {seed}')
-        steps = select_steps(define_steps(old, new.resolve(), seed, etcds), names, parser)
-        failed += run_steps(steps, ROOT / 'build/upgrade_tests' / version, limit_s=1800, parallel=2)
-    print(f'{len(names) * len(releases.RELEASES) - failed} passed, {failed} failed')
+    failed, total = 0, len(names) * len(releases.RELEASES)
+    stamp = stamp_of(new.resolve() / 'mainstay') if args.publish else None
+    conditions = f'from release {" and ".join(releases.RELEASES)}, seed {seed}'
+    with Run('upgrade_tests', stamp, conditions, only=args.steps) as run:
+        for version in releases.RELEASES:
+            old = prepare(
+                f'building release {version}', functools.partial(releases.build_release, version)
+            )
+            print(f'== testing with release {version} and --seed {seed}')
+            steps = select_steps(define_steps(old, new.resolve(), seed, etcds), names, parser)
+            logs = ROOT / 'build/upgrade_tests' / version
+            failed += run_steps(steps, logs, limit_s=1800, parallel=2)
+        run.finish(not failed, f'{total - failed} of {total} steps passed')
+    print(f'{total - failed} passed, {failed} failed')
     sys.exit(1 if failed else 0)
 
 

@@ -166,6 +166,27 @@ def outcome(run, figure):
     return 'GROWS' if figure.grows(run['sample']) else 'levels off'
 
 
+def totals(run):
+    """Returns the counts of what has happened in the run, as a part of a sentence."""
+    counts = [
+        f'{_total(run, field):,} {field}'
+        for field in ('writes', 'events', 'retries', 'compactions')
+    ]
+    counts += [f'{len(_backups(run))} backups', f'{len(run["fault"])} faults']
+    counts += [
+        f'{sum(end["succeeded"].values()):,} of {sum(end["tried"].values()):,} visits'
+        for end in run['end']
+    ]
+    return ', '.join(counts)
+
+
+def conditions(run):
+    """Returns the duration, the rate and the seed of the run, as a part of a sentence."""
+    start = run['start'][0]
+    text = f'{start["minutes"]:g} minutes at {start["rate"]} writes a second, seed {start["seed"]}'
+    return text if _is_long(run) else f'{text}, too short to judge growth'
+
+
 def report(run):
     """Returns a Markdown table of the floors, the totals of the run, and a last line with the
     verdict.
@@ -181,19 +202,10 @@ def report(run):
             for value in [*floors(values), max(values)]
         )
         rows.append([figure.title, *numbers, outcome(run, figure)])
-    totals = [
-        f'{_total(run, field):,} {field}'
-        for field in ('writes', 'events', 'retries', 'compactions')
-    ]
-    totals += [f'{len(_backups(run))} backups', f'{len(run["fault"])} faults']
-    totals += [
-        f'{sum(end["succeeded"].values()):,} of {sum(end["tried"].values()):,} visits'
-        for end in run['end']
-    ]
     if reasons := failures(run):
         verdict = 'FAILED: ' + '; '.join(reasons)
     elif _is_long(run):
         verdict = 'No write was lost, and all figures level off.'
     else:
         verdict = 'No write was lost, and the run is too short to judge growth.'
-    return '\n'.join([*(f'| {" | ".join(row)} |' for row in rows), '', ', '.join(totals), verdict])
+    return '\n'.join([*(f'| {" | ".join(row)} |' for row in rows), '', totals(run), verdict])

@@ -10,6 +10,7 @@ import textwrap
 
 from tests.bench import report
 from tests.harness import ROOT
+from tests.release.results import Run
 
 from . import chart, steady, verdict
 from .plan import ALONE, INCIDENTS, STEADY, Plan
@@ -18,6 +19,16 @@ OURS, ETCD = 'Mainstay', 'etcd'
 RESULTS = ROOT / 'tests/bench/scale/results.json'
 PAGE = ROOT / 'docs/benchmarks.md'
 IMAGES = ROOT / 'docs/images'
+# The figures that summarize a run on the page on testing. Each kind of run has some of them.
+COUNTS = {
+    'Minutes measured': 'minutes',
+    'Writes/s': 'writes a second',
+    'Failed requests': 'failed requests',
+    'Those that failed': 'failed leader-election writes outside the election',
+    'Keys': 'keys',
+    'Versions that the compaction removed': 'versions removed',
+    'Time, s': 'seconds',
+}
 
 
 def result_of(run):
@@ -69,15 +80,33 @@ def draw(runs):
     return chart.draw(runs) if kind == INCIDENTS else None
 
 
+def block_name(plan):
+    """Returns the name of the block that shows the runs of the Plan `plan`."""
+    if plan.kind == STEADY:
+        return 'real-size' if plan.size == 1 else 'smaller-size'
+    return plan.kind
+
+
+def record(stamp, result):
+    """Records Mainstay's `result` for the page on testing."""
+    plan, figures = Plan(**result['plan']), result['figures']
+    counts = [
+        f'{report.number(figures[name])} {unit}'
+        for name, unit in COUNTS.items()
+        if figures.get(name) is not None
+    ]
+    summary = '. '.join(filter(None, [', '.join(counts), result['failure']]))
+    conditions = f'the profile of {plan.nodes:,} nodes with {plan.factors()}'
+    Run(f'scale-{block_name(plan)}', stamp, conditions).finish(not result['failure'], summary)
+
+
 def merge(saved, results):
     """Returns the name of the block that shows `results`, and all results of that block.
 
     Another server's saved result stays only if it has the same plan.
     """
     plan = next(iter(results.values()))['plan']
-    name = plan['kind']
-    if name == STEADY:
-        name = 'real-size' if plan['size'] == 1 else 'smaller-size'
+    name = block_name(Plan(**plan))
     known = saved.get(name, {}) | results
     return name, {
         server: known[server]
@@ -88,6 +117,8 @@ def merge(saved, results):
 
 def publish(runs):
     """Adds the servers' `runs` to the results file, and rewrites their block and their chart."""
+    if OURS in runs:
+        record(runs[OURS]['conditions'][0], result_of(runs[OURS]))
     saved = json.loads(RESULTS.read_text()) if RESULTS.exists() else {}
     name, results = merge(saved, {server: result_of(run) for server, run in runs.items()})
     text = json.dumps(saved | {name: results}, indent=1, ensure_ascii=False)

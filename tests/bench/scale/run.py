@@ -21,7 +21,7 @@ from tests.bench.endurance.faults import make_leader
 from tests.bench.endurance.run import sample_member
 from tests.bench.scorecard.candidate import ONE, revision_of
 from tests.bench.scorecard.reads import time_lists
-from tests.bench.servers import Server, machine, say, version_of
+from tests.bench.servers import Server, build_of, machine, say, version_of
 
 from .plan import ALONE, INCIDENTS, MEAN_WRITE_BYTES, SAMPLE_S, STEADY
 
@@ -300,6 +300,7 @@ def replay(bench, binary, plan, records):
         version=version_of(binary),
         date=time.strftime('%F'),
         machine=machine(),
+        build=build_of(binary),
     )
     with Server(bench, binary, members=1 if plan.kind == ALONE else 3, tls=True) as server:
         server.cluster.flags = [f'--quota-backend-bytes={round(plan.disk_bytes())}']

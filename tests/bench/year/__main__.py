@@ -15,6 +15,7 @@ from tests.bench.endurance.records import Records
 from tests.bench.servers import Bench, say
 from tests.harness import ROOT
 from tests.harness.prepare import build_preset, prepare, run_or_exit
+from tests.release.results import Run, stamp_of
 
 from . import chart, clock, verdict
 from .plan import HISTORY_S, MONTH_DAYS, WEEK_DAYS, YEAR_DAYS, Plan
@@ -88,8 +89,10 @@ def main():
     for name, plan in plans.items():
         records = Records(options.out / name / 'records.jsonl')
         if not records.path.exists():
+            stamp = stamp_of(options.bin.resolve() / 'mainstay') if options.publish else None
+            attempt = Run('year', stamp and stamp | {'date': clock.Clock().real_date()})
             records.path.parent.mkdir()
-            with Bench(records.path.parent, options.bin) as bench:
+            with attempt, Bench(records.path.parent, options.bin) as bench:
                 live(bench, clock.Clock(), plan, records)
         run = records.read()
         if not run['end']:
@@ -102,6 +105,9 @@ def main():
     result = '\n\n'.join(paragraphs)
     print(result)
     if options.publish:
+        plan = verdict.plan_of(run)
+        conditions = f'{plan.days} days in {run["end"][0]["minute"]:.0f} minutes, seed {plan.seed}'
+        Run('year', run['start'][0], conditions).finish(not failed, verdict.work_done(run))
         IMAGE.write_text(chart.draw(run))
         block = f'\n\n{result}\n\n![Each figure over the year](../images/{IMAGE.name})\n\n'
         marked = r'(?s)(?<=<!-- year: result -->).*?(?=<!-- end -->)'

@@ -14,7 +14,7 @@ import time
 from tests import harness
 from tests.bench.endurance.run import WRITES_PER_NODE_SECOND, Control, final_states, sample_member
 from tests.bench.endurance.visitors import Visitors
-from tests.bench.servers import Server, machine, say, space_bytes_of, version_of
+from tests.bench.servers import Server, build_of, machine, say, space_bytes_of, version_of
 from tests.harness import encode, wait_until
 from tests.harness.shadow import Shadow, client_url
 
@@ -298,6 +298,7 @@ def live(bench, clock, plan, records):
         version=version_of(binary),
         date=clock.real_date(),
         machine=machine(),
+        build=build_of(binary),
     )
     clock.set(plan.first_time())
     with Server(bench, binary, members=3, tls=True) as server:

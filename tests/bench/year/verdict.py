@@ -184,19 +184,23 @@ def name_of(figure):
     return f'{figure.title} ({figure.process})' if figure.process else figure.title
 
 
+def work_done(run):
+    """Returns the counts of the writes and the periodic events, as a part of a sentence."""
+    return ', '.join(
+        f'{count:,} {name.removesuffix("s") if count == 1 else name}'
+        for name, count in {'writes': writes(run), **counts(run)}.items()
+    )
+
+
 def summary(run):
     """Returns sentences with the conditions, the counts and the verdict of a finished run."""
     start, end, plan = run['start'][0], run['end'][0], plan_of(run)
-    done = ', '.join(
-        f'{count:,} {name.removesuffix("s") if count == 1 else name}'
-        for name, count in counts(run).items()
-    )
     ages = {each['what']: each['age_days'] for each in end['restores'] if each['target'] != SHADOW}
     reasons = failures(run)
     passed = 'The run passed.' if is_long(run) else 'It passed, but is too short to judge growth.'
     return (
         f'With {start["version"]}, on {start["date"]}, on {start["machine"]}, {plan.days} days '
-        f'took {end["minute"]:.0f} minutes. They had {writes(run):,} writes, {done}. The counters '
+        f'took {end["minute"]:.0f} minutes. They had {work_done(run)}. The counters '
         f'crossed 2^{plan.power}. The oldest full backup was {ages["full backup"]:.0f} days old, '
         f'and the oldest moment {ages["moment"]:.1f} days. '
         + (f'**The run failed:** {"; ".join(reasons)}.' if reasons else passed)

@@ -26,6 +26,7 @@ from tests.harness import ROOT, Cluster, golang
 from tests.harness.docs import publish_result
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 from tests.harness.steps import Step, exit_on_sigterm, run_step
+from tests.release.results import Run, commit_of, stamp_of
 from tests.upstream.kubernetes_integration import results
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -177,16 +178,28 @@ def select_packages(groups, names, parser):
     return list(selected.values())
 
 
+def kubernetes_version():
+    return golang.go(HERE, 'list', '-m', '-f', '{{.Version}}', 'k8s.io/kubernetes').strip()[1:]
+
+
+def record_result(groups, binary):
+    """Records the counts of all saved results, with the date of the newest one."""
+    packages = [package.records() for group in groups.values() for package in group]
+    line, passed, is_complete = results.tally(packages)
+    date = max(each['date'] for tests in packages for each in (tests or {}).values() if each)
+    stamp, only = stamp_of(binary) | {'date': date}, [] if is_complete else ['some of the tests']
+    Run('integration_tests', stamp, f'Kubernetes {kubernetes_version()}', only).finish(passed, line)
+
+
 def summarize(groups, binary):
     """Returns all saved results as Markdown, with their conditions."""
     records = {
         group: {package.name: package.records() for package in packages}
         for group, packages in groups.items()
     }
-    version = golang.go(HERE, 'list', '-m', '-f', '{{.Version}}', 'k8s.io/kubernetes').strip()
     conditions = (
         f'This is the state on {datetime.date.today()} for Mainstay at '
-        f'{servers.version_of(binary)}, with Kubernetes {version[1:]}, on a machine with '
+        f'{servers.version_of(binary)}, with Kubernetes {kubernetes_version()}, on a machine with '
         f'{servers.machine()}.'
     )
     return f'{textwrap.fill(conditions, 100)}\n\n{results.describe(records)}'
@@ -263,6 +276,8 @@ def main():
         'building Mainstay', lambda: build_preset('release', 'mainstay')
     )
     binary = directory.resolve() / 'mainstay'
+    if args.publish:
+        commit_of(servers.version_of(binary))  # This refuses the binary before the long run.
     groups = prepare('finding the packages', lambda: find_packages(binary))
     packages = select_packages(groups, args.packages, parser)
 
@@ -280,6 +295,7 @@ def main():
     summary = summarize(groups, binary)
     print(summary)
     if args.publish:
+        record_result(groups, binary)
         publish_result(PAGE, 'integration', summary)
     sys.exit(1 if print_failures(packages) else 0)
 

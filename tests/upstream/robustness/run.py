@@ -16,6 +16,7 @@ import time
 from tests.harness import golang
 from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
 from tests.harness.process import ROOT
+from tests.release.results import Run, add_publish_option, stamp_of
 from tests.upstream.robustness.verdict import Verdict, judge
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -24,6 +25,16 @@ RESULTS = WORK / 'results'
 ATTEMPTS = 5  # How often a scenario may run if the machine is too slow for its traffic.
 # The suite allows one minute for the fault and five minutes for the linearizability check.
 TIMEOUT_S = 600
+# The short form, for the release gate. A scenario takes about ten seconds. These lose a process, a
+# member, an unsaved entry and a link, and the last one shows that the checks can fail.
+QUICK_SCENARIOS = [
+    'faults/Kill',
+    'faults/MemberReplace',
+    'faults/raftBeforeSave=panic',
+    'faults/compactAfterCommitBatch=panic',
+    'faults/blackholeUntilSnapshot',
+    'planted/staleRead',
+]
 # Runs a command in new namespaces. The suite uses fixed ports, and the kernel ends all its members
 # when it exits.
 ISOLATED = [
@@ -147,10 +158,14 @@ def parse_arguments():
     parser.add_argument(
         '--rounds', type=int, default=1, metavar='N', help='run each scenario N times'
     )
+    parser.add_argument('--quick', action='store_true', help='run the short form')
+    add_publish_option(parser)
     parser.add_argument('--list', action='store_true', help='print the names of the scenarios')
     arguments = parser.parse_args()
     if arguments.rounds < 1:
         parser.error('--rounds must be at least 1')
+    if arguments.quick:
+        arguments.names = arguments.names or QUICK_SCENARIOS
     return arguments
 
 
@@ -162,6 +177,16 @@ def find_server(arguments):
     if not server.is_file():
         sys.exit(f'{server} does not exist.')
     return server
+
+
+def summarize(outcomes):
+    """Describes a list of (name, Verdict) pairs, with the counts for each group of scenarios."""
+    ran = collections.Counter(name.partition('/')[0] for name, _ in outcomes)
+    passed = collections.Counter(
+        name.partition('/')[0] for name, verdict in outcomes if verdict is Verdict.PASSED
+    )
+    groups = ', '.join(f'{passed[group]} of {count} {group}' for group, count in ran.items())
+    return f'{passed.total()} of {ran.total()} scenarios passed ({groups})'
 
 
 def main():
@@ -187,25 +212,25 @@ def main():
     if arguments.list:
         print(*names, sep='\n')
         return
-    outcomes = [
-        (name, run_scenario(suite, name, number + 1))
-        for number in range(arguments.rounds)
-        for name in names
-    ]
-    failed = [name for name, verdict in outcomes if verdict is Verdict.FAILED]
-    too_slow = [name for name, verdict in outcomes if verdict is Verdict.TOO_SLOW]
+    stamp = stamp_of(server) if arguments.publish else None
+    conditions = f'runs of each scenario: {arguments.rounds}'
+    with Run('robustness', stamp, conditions, only=arguments.names) as run:
+        outcomes = [
+            (name, run_scenario(suite, name, number + 1))
+            for number in range(arguments.rounds)
+            for name in names
+        ]
+        failed = [name for name, verdict in outcomes if verdict is Verdict.FAILED]
+        too_slow = [name for name, verdict in outcomes if verdict is Verdict.TOO_SLOW]
+        if too_slow and not failed:
+            cannot_run(
+                f'this machine was too slow for the traffic of {" ".join(too_slow)}; '
+                'use a faster or an idle machine'
+            )
+        run.finish(not failed, summarize(outcomes))
     if failed:
         sys.exit(f'{len(failed)} of {len(outcomes)} scenarios failed: {" ".join(failed)}')
-    if too_slow:
-        cannot_run(
-            f'this machine was too slow for the traffic of {" ".join(too_slow)}; '
-            'use a faster or an idle machine'
-        )
-    groups = collections.Counter(name.partition('/')[0] for name, _ in outcomes)
-    print(
-        f'{len(outcomes)} scenarios passed on {server.name}: '
-        + ', '.join(f'{count} {group}' for group, count in groups.items())
-    )
+    print(f'{summarize(outcomes)} on {server.name}')
 
 
 if __name__ == '__main__':
