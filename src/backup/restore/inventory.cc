@@ -48,8 +48,11 @@ StatusOr<WallTime> EndTimeOf(Archive& archive,
                              const Stretch& stretch) {
   const auto& [first, last, reach] = stretch;
   // An idle cluster archives no segments. Its backup lease says how long the state has lasted.
-  if (lease && lease->timeline == reach.timeline && lease->point.index == reach.index) {
-    return std::max(last.time, lease->as_of);
+  const bool reaches_lease =
+      lease && lease->timeline == reach.timeline && lease->point.index <= reach.index;
+  const WallTime known_until = reaches_lease ? std::max(last.time, lease->as_of) : last.time;
+  if (reaches_lease && lease->point.index == reach.index) {
+    return known_until;
   }
   const auto begin = std::ranges::lower_bound(segments, Label{last.timeline, last.index + 1});
   auto it = std::ranges::lower_bound(segments, Label{last.timeline, reach.index + 1});
@@ -63,10 +66,10 @@ StatusOr<WallTime> EndTimeOf(Archive& archive,
     const StatusOr<ArchivedSegment> segment = archive.ReadSegment(*it);
     MS_RETURN_IF_ERROR(IsBadObject(segment.status()) ? absl::OkStatus() : segment.status());
     if (segment.ok() && segment->as_of != WallTime(0)) {
-      return std::max(last.time, segment->as_of);
+      return std::max(known_until, segment->as_of);
     }
   }
-  return last.time;
+  return known_until;
 }
 
 // Returns true if the archived WAL ends at `reach` and the cluster is going to continue it there.

@@ -509,7 +509,11 @@ class Rebuilder {
   //   - A time was requested, and the cluster is known to have been idle until that time.
   Status CheckEndIsWanted(const std::vector<Label>& backups,
                           const BackupLeaseRecord& backup_lease) {
-    if (backup_lease.point == point_) {
+    // A member that stops or loses its quorum archives its last entries without renewing the backup
+    // lease. The lease still says how long the cluster had been idle before them.
+    const bool is_past_lease = backup_lease.timeline == out_.base.label.timeline &&
+                               backup_lease.point.index < point_.index;
+    if (backup_lease.point == point_ || is_past_lease) {
       known_until_ = std::max(known_until_, backup_lease.as_of);
     }
     for (const Label& backup : backups) {

@@ -85,6 +85,23 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
   EXPECT_THAT(doubt(1, 1, 5s), HasSubstr("later WAL segments"));
 }
 
+TEST_F(BackupArchiveTest, TheIdleTimeBeforeAClusterStoppedCanBeRestored) {
+  AddBackup(1, 1h);
+  BackupLease backup_lease(archive_, env_, 1s);
+  ASSERT_EQ(backup_lease.Read(), Status());
+  ASSERT_EQ(backup_lease.Write({.point = {1}, .as_of = 3h, .timeline = 1, .saved = 1},
+                               [](const LogPoint&) { return true; }),
+            Status());
+  // The members stop one by one, so a new leader appends an empty entry.
+  ASSERT_EQ(archive_.WriteSegment(
+                {.label = {1, 2, 3h + 1s, 1, 2}, .before = {1}, .entries = {{Term(2), Index(2)}}}),
+            Status());
+  EXPECT_EQ(Rebuild(SystemEnvironment(), archive_, {.time = 3h}, dir_ + "/a").status(), Status());
+  EXPECT_THAT(
+      Message(Rebuild(SystemEnvironment(), archive_, {.time = 3h + 1s}, dir_ + "/b").status()),
+      HasSubstr("ends too early"));
+}
+
 TEST_F(BackupArchiveTest, RestoreRejectsATimeThatIsAmbiguousAfterAClockJump) {
   int attempts = 0;
   const auto error = [&](WallTime time, std::optional<Label> backup = std::nullopt) {

@@ -143,6 +143,14 @@ TEST_F(BackupInventoryTest, TheBackupLeaseExtendsASpanOnlyIfNothingHasBeenWritte
   EXPECT_THAT(Spans({{.point = {11}, .as_of = 60s, .timeline = 1}}), ElementsAre("10-10s r10-10"));
 }
 
+TEST_F(BackupInventoryTest, ASegmentAfterTheLastBackupLeaseDoesNotShortenASpan) {
+  AddBackup(1, 10, 10s);
+  ASSERT_EQ(archive_.WriteSegment(
+                {.label = {1, 11, 61s, 10, 11}, .before = {10}, .entries = {{Term(2), Index(11)}}}),
+            Status());
+  EXPECT_THAT(Spans({{.point = {10}, .as_of = 60s, .timeline = 1}}), ElementsAre("10-60s r10-10"));
+}
+
 TEST_F(BackupInventoryTest, ABackupAheadOfTheArchivedWalIsAGapOnlyIfTheWalWillNotReachIt) {
   AddBackup(1, 10, 10s);
   AddSegment({1, 15, 15s, 15, 11});
