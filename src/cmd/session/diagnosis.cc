@@ -244,7 +244,7 @@ class ConnectionProbe {
     if (page.ok() && (secure || page->response.status != kHttpBadRequest)) {
       return Unreachable(
           "serves HTTP but not etcd's gRPC API; use one of the member's --listen-client-urls, or "
-          "try again if the member has only just started");
+          "try again if the member is overloaded or has only just started");
     }
     const Page other = GetMembers(other_url, unverified);
     if (IsPeerPort(other_url, other)) {

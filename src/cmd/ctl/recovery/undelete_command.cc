@@ -510,8 +510,9 @@ Command UndeleteCommand() {
        .description =
            "Finds the last deletion in the store's history, or else in the backups, and restores\n"
            "the keys as they were before it began. It shows its plan and asks before it writes.\n"
-           "It never overwrites a key. It first checks the space and saves the values in\n"
-           "--scratch-dir, so that another run can finish the work even after a compaction.\n\n"
+           "It overwrites no key unless --include names it. It first checks the space and saves\n"
+           "the values in --scratch-dir, so that another run can finish the work even after a\n"
+           "compaction.\n\n"
            "  undelete /app/config                 one key\n"
            "  undelete /app/ --prefix              the keys of the last deletion under a prefix\n"
            "  undelete /app/ --prefix --at -10m    all keys that existed ten minutes ago\n"
