@@ -15,6 +15,7 @@
 #include "base/common/log.h"
 #include "base/env/disk_errors.h"
 #include "base/wire/parse.h"
+#include "member/datadir/ballast.h"
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/lineage_file.h"
@@ -42,14 +43,18 @@ namespace {
 // directory.
 constexpr char kOwnFilesDir[] = "/files.mainstay";
 constexpr char kOwnLogDir[] = "/wal.mainstay";
-// The entries of member/ that an in-place export moves aside, in addition to the stores. They would
-// be out of date once etcd has run, and some would make the directory look like Mainstay's. A later
-// takeover would then not recognize etcd's data. datadir/data_dir.h describes each file.
+// The entries of member/ that an in-place export moves aside. They would be out of date once etcd
+// has run, and some would make the directory look like Mainstay's. A later takeover would then not
+// recognize etcd's data. datadir/data_dir.h describes each file.
 constexpr std::string_view kOtherOwnFiles[] = {"/members.copy",          "/spool",
                                                member::kMemberIdFile,    wal::kNewestMarkFile,
                                                wal::kSyncedMarkFile,     member::kLineageFile,
                                                member::kSplitFile,       member::kForceUsedFile,
                                                member::kFingerprintFile, kKeptSnapDir};
+
+// An entry of member/ whose name has one of these prefixes is moved aside too. They are the stores
+// with their marks, and the marks of --replace.
+constexpr std::string_view kOwnFilePrefixes[] = {"store", "replace."};
 
 // All data to export.
 struct ExportPlan {
@@ -361,10 +366,12 @@ Status PutOwnFilesAside(FileSystem& files,
   MS_ASSIGN_OR_RETURN(const std::vector<std::string> names, files.List(member_dir));
   for (const std::string& plain : names) {
     const std::string name = "/" + plain;
-    // The lock file stays, because the caller holds its lock. If it moved, another process could
-    // create and lock a new one.
-    const bool belongs_to_store = plain.starts_with("store") && name != member::kLockFile;
-    if (belongs_to_store || std::ranges::count(kOtherOwnFiles, name) > 0) {
+    const bool has_own_prefix = std::ranges::any_of(
+        kOwnFilePrefixes, [&plain](std::string_view prefix) { return plain.starts_with(prefix); });
+    const bool is_own = has_own_prefix || std::ranges::count(kOtherOwnFiles, name) > 0;
+    // The lock file stays for now, because the caller holds its lock. If it moved, another process
+    // could create and lock a new one.
+    if (is_own && name != member::kLockFile) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }
   }
@@ -436,6 +443,9 @@ Status FinishExport(FileSystem& files, const member::Options& member) {
   MS_RETURN_IF_ERROR(
       CheckHasEtcdDatabase(files, (is_swapped ? member_dir : ready) + member::kSnapDir));
   if (!is_swapped) {
+    // A ballast has no content, and etcd would never release its space.
+    MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + "/" + member::kBallastName));
+    MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir + "/" + member::kBallastName));
     MS_RETURN_IF_ERROR(SwapLogs(files, wal_dir, wal_dir + kOwnLogDir));
     MS_RETURN_IF_ERROR(PutOwnFilesAside(files, member_dir, wal_dir));
     // This is the regular file from KeepEtcdOut(). The fence still keeps etcd from starting.
@@ -446,6 +456,10 @@ Status FinishExport(FileSystem& files, const member::Options& member) {
   // makes a repeated export continue here.
   MS_RETURN_IF_ERROR(files.RemoveTree(wal_dir + kLogFence));
   MS_RETURN_IF_ERROR(files.SyncDir(wal_dir));
+  // The lock has nothing left to protect. While `ready` exists, Mainstay refuses to start, and
+  // another export could only repeat these removals.
+  MS_RETURN_IF_ERROR(files.RemoveTree(member_dir + member::kLockFile));
+  MS_RETURN_IF_ERROR(files.SyncDir(member_dir));
   MS_RETURN_IF_ERROR(files.RemoveTree(ready));
   return files.SyncDir(member_dir);
 }

@@ -7,6 +7,7 @@ tests/interop/migration.py fixture` creates the archives.
 
 import fcntl
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -14,6 +15,7 @@ import time
 
 from tests.harness import TestCase, check_output, main, wait_until
 from tests.harness.member_state import cluster_version, describe, disarm, files, unpack_etcd_member
+from tests.harness.process import ROOT
 
 # For k0s and RKE2: the data directory, a file that the distribution writes, and its setting for an
 # external datastore.
@@ -28,6 +30,18 @@ DISTRIBUTION_WARNING = (
 
 def wait_for_cluster_version(member, version):
     wait_until(lambda: cluster_version(member) == version, member.log)
+
+
+def documented_export_paths(data_dir, wal_dir, in_place):
+    """Returns the paths that an export leaves according to its page."""
+    page = (ROOT / 'docs/migration/rollback.md').read_text()
+    paths = set()
+    for variable, pattern, contents in re.findall(r'(?m)^\| `\$(DATA|WAL)/(.*?)` \|(.*)', page):
+        if in_place or 'Only `--in-place`' not in contents:
+            found = set((data_dir if variable == 'DATA' else wal_dir).glob(pattern))
+            assert found, f'the export has not left ${variable}/{pattern}'
+            paths |= found
+    return paths
 
 
 class TakeoverTest(TestCase):
@@ -237,6 +251,33 @@ class TakeoverTest(TestCase):
         check_output('mainstayutl', *export)
         with self.assertRaisesRegex(AssertionError, 'is already a data directory of etcd'):
             check_output('mainstayutl', *export)
+
+    def assert_export_matches_its_page(self, data_dir, wal_dir, in_place):
+        member_dir = data_dir / 'member'
+        left = {*data_dir.iterdir(), *member_dir.iterdir(), *wal_dir.iterdir()}
+        self.assertEqual(
+            left - {member_dir, wal_dir}, documented_export_paths(data_dir, wal_dir, in_place)
+        )
+
+    def test_an_export_leaves_exactly_the_files_that_its_page_names(self):
+        member, state = self.unpack('3.7')
+        wal = member.wal.rename(member.cluster.work / 'wal')
+        member.start('--wal-dir', wal)
+        wait_until((member.dir / 'member/ballast').exists, member.log)
+        member.stop()
+        # A member has these files if its WAL is on another disk, and if it joined with --replace.
+        (wal / 'ballast').touch()
+        (member.dir / 'member/replace.started').write_text('m2')
+        export = 'export', '--data-dir', member.dir, '--wal-dir', wal, '--storage-version=3.7'
+
+        out = member.cluster.work / 'out'
+        check_output('mainstayutl', *export, '--output-dir', out)
+        self.assert_export_matches_its_page(out, out / 'member/wal', in_place=False)
+
+        check_output('mainstayutl', *export, '--in-place')
+        self.assert_export_matches_its_page(member.dir, wal, in_place=True)
+        member.start('--wal-dir', wal)
+        self.assertEqual(describe(member), state)
 
     def test_export_rejects_data_that_is_unsafe_for_etcd(self):
         member, state = self.unpack('3.7')
