@@ -184,6 +184,16 @@ class QuorumLossTest(FastTestCase):
         voter.kill()
         self.follow(self.plan([learner], '--dial-timeout=2s'), learner)
 
+    def test_the_plan_of_a_learner_names_the_members(self):
+        voter, learner = self.cluster(2).members
+        voter.start(f'--initial-cluster={voter.name}={voter.peer_url}')
+        voter.call('cluster/member/add', {'peerURLs': [learner.peer_url], 'isLearner': True})
+        learner.start('--initial-cluster-state=existing')
+        voter.kill()
+        plan = ' '.join(self.plan([learner], '--dial-timeout=2s').split())
+        self.assertIn(f'Newest: {learner.name} ', plan)
+        self.assertIn(f'only the missing members have ({voter.name})', plan)
+
     def test_a_longer_log_of_an_earlier_term_is_not_the_newest(self):
         cluster = self.cluster(4, '--election-timeout=3000')
         deposed, *others = cluster.start()

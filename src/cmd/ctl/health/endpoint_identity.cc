@@ -10,8 +10,10 @@
 #include "base/common/error_table.h"
 #include "base/common/http_status.h"
 #include "base/common/text.h"
+#include "client/admin_client.h"
 #include "client/probe.h"
 #include "member/transport/network.h"
+#include "proto/mainstay/status.pb.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -132,6 +134,23 @@ std::vector<EndpointFacts> AskEndpoints(const Session& session,
     }
   }
   return all;
+}
+
+std::map<uint64_t, std::string> AskMemberNames(const Session& session,
+                                               const std::string& endpoint) {
+  client::Options options = QuietOptionsFor(session, endpoint);
+  options.user.clear();  // A login needs a quorum.
+  std::map<uint64_t, std::string> names;
+  if (const auto client = client::Client::Create(options, IdentityTimeout(session)); client.ok()) {
+    const ClusterStatusResponse status =
+        client::AdminClient(**client)
+            .Call<ClusterStatusResponse>(ClusterStatusRequest(), session.Timed())
+            .value_or(ClusterStatusResponse());
+    for (const MemberReport& member : status.members()) {
+      names[member.id()] = member.name();
+    }
+  }
+  return names;
 }
 
 bool ProvesQuorum(const Session& session, const std::string& endpoint) {

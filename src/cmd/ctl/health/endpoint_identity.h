@@ -6,7 +6,7 @@
 //             which etcd and every version of Mainstay serve, and call Maintenance.Status where
 //             that is permitted.
 // Threads     The functions block, and are thread-safe.
-// Limits      Each request waits at most --dial-timeout.
+// Limits      Each request waits at most --dial-timeout, except in AskMemberNames().
 #pragma once
 
 #include <cstdint>
@@ -56,6 +56,11 @@ struct EndpointFacts {
 // Asks the endpoints in parallel. Returns their facts in the order of the set.
 std::vector<EndpointFacts> AskEndpoints(const Session& session,
                                         const std::set<std::string>& endpoints);
+
+// Returns the name of each member by its ID. A learner answers this although it refuses to list the
+// members. The result is empty if the endpoint runs etcd, needs a login or does not respond. Waits
+// at most --command-timeout, because the endpoint first tries to reach the other members.
+std::map<uint64_t, std::string> AskMemberNames(const Session& session, const std::string& endpoint);
 
 // Returns true if a linearizable read succeeds at `endpoint`.
 bool ProvesQuorum(const Session& session, const std::string& endpoint);

@@ -159,6 +159,9 @@ void Survivors::AddRunning(const Session& session, const std::vector<std::string
                         reason.ends_with("Connection refused") ? "nothing listens there" : reason));
       } else if (std::ranges::none_of(found, is_same)) {
         found.push_back(RunningSurvivor(facts));
+        if (found.back().is_learner) {
+          names_from_learners.merge(AskMemberNames(session, who.place));
+        }
       }
     }
     asked.merge(next);
@@ -270,8 +273,11 @@ const membership::Member* Survivors::Describe(uint64_t id) const {
 }
 
 std::string Survivors::Name(uint64_t id) const {
-  const membership::Member* const member = Describe(id);
-  return member != nullptr ? member->name : HexId(id);
+  if (const membership::Member* const member = Describe(id)) {
+    return member->name;
+  }
+  const auto name = names_from_learners.find(id);
+  return name != names_from_learners.end() ? name->second : HexId(id);
 }
 
 }  // namespace mainstay::cmd

@@ -42,6 +42,8 @@ struct Survivors {
   std::vector<Survivor> found;
   std::vector<std::string> silent;  // Each endpoint that did not respond, with the reason.
   Status objection;                 // An error if an endpoint has a quorum, or may have one.
+  // The members' names according to running learners, which do not tell the members' URLs.
+  std::map<uint64_t, std::string> names_from_learners;
 
   // Adds the stopped member in `data_dir`. The arguments and errors are those of
   // InspectStoppedMember().
