@@ -33,12 +33,17 @@ constexpr double kRoundTripsPerElectionMin = 10;
 constexpr double kClockSkewSecondsMax = 1;
 // A daily compaction job passes this limit.
 constexpr int64_t kUncompactedSecondsMax = 26 * kHourSeconds;
+// A Kubernetes API server first compacts ten minutes after it starts.
+constexpr int64_t kFirstCompactionSeconds = 900;
 constexpr int64_t kQuotaPercentMax = 80;
 constexpr int64_t kQuotaWarningSeconds = 14 * kDaySeconds;
 constexpr int64_t kQuotaFailureSeconds = kHourSeconds;
-// A forecast from a shorter period would mistake a client's first writes for lasting growth.
-constexpr int64_t kForecastBasisSecondsMin = 600;
-constexpr int64_t kUrgentForecastBasisSecondsMin = 120;
+// The basis of a forecast is the period over which the growth was measured. A forecast is trusted
+// for this multiple of its basis, so that of a whole day reaches kQuotaWarningSeconds.
+constexpr int64_t kHorizonToBasisRatio = kQuotaWarningSeconds / kDaySeconds;
+// A shorter basis can cause no warning, and no failure, respectively.
+constexpr int64_t kWarningBasisSecondsMin = 120;
+constexpr int64_t kFailureBasisSecondsMin = 600;
 constexpr int64_t kForecastSecondsMax = 365 * kDaySeconds;
 // A member needs this much free space for its WAL (docs/operations/capacity.md).
 constexpr int64_t kFreeDiskBytesMin = 500'000'000;
@@ -384,6 +389,10 @@ struct CompactionState {
   bool is_automatic() const { return !automatic.empty() && manual.empty(); }
   // A restore marks the store as compacted, which says nothing about who compacts it afterward.
   bool was_compacted() const { return merged.compact_revision() > merged.restored_revision(); }
+  // Returns true if a client may well compact regularly, but has not had the time to begin.
+  bool awaits_first_compaction() const {
+    return automatic.empty() && !was_compacted() && merged.idle_seconds() < kFirstCompactionSeconds;
+  }
   bool mostly_emergencies() const { return 2 * merged.emergencies() > merged.count(); }
   // Returns true if the members or a client compact regularly, so that the history stays bounded.
   bool is_regular() const {
@@ -393,6 +402,28 @@ struct CompactionState {
   }
 };
 
+// Returns the verdict and the next step for a reason why emergency compaction is off. The reasons
+// come from member/control/compaction_plan.cc and member/space/space_state.cc.
+std::pair<Verdict, std::string> JudgeObjection(std::string_view objection) {
+  // No setting helps while a member runs etcd, and CheckVersions() reports the unfinished move.
+  if (objection.ends_with("runs etcd") || objection.ends_with("--emergency-compaction=false")) {
+    return {Verdict::kOk, ""};
+  }
+  // A report is missing for a moment after each start. Other checks name a lasting cause.
+  if (objection.ends_with("reported its settings")) {
+    return {Verdict::kUnknown, "Run this again when all members are running."};
+  }
+  if (objection.ends_with("without --emergency-compaction=true")) {
+    return {Verdict::kWarning,
+            "If history fills the store, writes are refused. With --emergency-compaction=true on "
+            "all members, the oldest history is deleted instead, even within the retention. Set "
+            "the flag to false if history matters more. See docs/operations/space-rules.md."};
+  }
+  return {Verdict::kWarning,
+          "If history fills the store, writes are refused. Raise that member's limit, which "
+          "`mainstayctl quota status` shows. See docs/operations/space-details.md."};
+}
+
 void ExplainEmergencyCompaction(const ClusterFacts& facts, Findings& out) {
   std::set<std::string> objections;
   for (const MemberDiagnostics& member : facts.diagnostics.members()) {
@@ -400,19 +431,12 @@ void ExplainEmergencyCompaction(const ClusterFacts& facts, Findings& out) {
   }
   objections.erase("");
   for (const std::string& objection : objections) {
-    // A report is missing for a moment after each start. Other checks name a lasting cause.
-    out.Add(objection.ends_with("reported its settings")
-                ? Verdict::kUnknown
-                : VerdictOf(false, !objection.ends_with("--emergency-compaction=false")),
-            "emergency compaction is off, because " + objection,
-            "If history fills the store, writes are refused. With --emergency-compaction=true on "
-            "all members, the oldest history is deleted instead, even within the retention. Set "
-            "the flag to false if history matters more. See docs/operations/space-rules.md.");
+    const auto [verdict, advice] = JudgeObjection(objection);
+    out.Add(verdict, "emergency compaction is off, because " + objection, advice);
   }
 }
 
 void CheckCompaction(const ClusterFacts& facts, Findings& out) {
-  constexpr int64_t kFirstCompactionSeconds = 900;
   const CompactionState state(facts.diagnostics);
   const CompactionFacts& all = state.merged;
   const std::string last = all.compact_revision() <= 0 ? "never compacted"
@@ -432,8 +456,7 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
                         Counted(all.emergencies(), "emergency compaction")),
             "Set a shorter --auto-compaction-retention, or raise --quota-backend-bytes. See "
             "docs/operations/space-rules.md.");
-  } else if (state.automatic.empty() && !state.was_compacted() &&
-             all.idle_seconds() < kFirstCompactionSeconds) {
+  } else if (state.awaits_first_compaction()) {
     out.Add(Verdict::kUnknown, summary,
             "A Kubernetes API server first compacts ten minutes after it starts, so run this again "
             "later. Without Kubernetes, give all members --auto-compaction-retention=1h.");
@@ -449,45 +472,95 @@ void CheckCompaction(const ClusterFacts& facts, Findings& out) {
   ExplainEmergencyCompaction(facts, out);
 }
 
-// How fast the store grows, and how much of it counts as used.
-struct Growth {
+// When the store reaches its quota if it keeps growing as it did.
+struct Forecast {
+  bool counts_history = false;  // If false, only the live data counts as growth.
+  int64_t basis_seconds = 0;    // The period over which the growth was measured.
   double bytes_per_second = 0;
-  int64_t basis_seconds = 0;  // The period over which the rate was measured.
-  int64_t peak_bytes = 0;     // The current live data, plus the largest history to allow for.
+  int64_t seconds_left = INT64_MAX;  // The maximum stands for more than kForecastSecondsMax.
+
+  // Returns true if the store is full soon enough for a warning, and the basis is long enough to
+  // say so. Growth of less than an hour may be an import, and matters only if it is urgent.
+  bool is_alarming() const {
+    const int64_t warning_seconds =
+        basis_seconds < kHourSeconds ? kQuotaFailureSeconds : kQuotaWarningSeconds;
+    return basis_seconds >= kWarningBasisSecondsMin &&
+           seconds_left < std::min(kHorizonToBasisRatio * basis_seconds, warning_seconds);
+  }
 };
 
-// Measures the growth since the first of `samples`. If the store is compacted regularly, the history
-// rises and falls without growing. Only the live data then counts as growth, and the history's peak
-// counts as used. REQUIRES: `samples` is not empty.
-Growth MeasureGrowth(std::span<const UsageSample* const> samples, bool compacted) {
-  const UsageSample& first = *samples.front();
-  const UsageSample& last = *samples.back();
+// Extends the growth of the last `seconds`, or of all samples if they cover less. If the store is
+// compacted regularly, the history rises and falls without growing. The caller then clears
+// `counts_history`, and the history's peak counts as used. REQUIRES: `usage` has a sample.
+Forecast ExtendGrowth(const UsageResponse& usage,
+                      int64_t seconds,
+                      bool counts_history,
+                      int64_t quota) {
+  const UsageSample& last = *usage.samples().rbegin();
+  int begin = usage.samples_size() - 1;
+  while (begin > 0 && last.time() - usage.samples(begin).time() < seconds) {
+    --begin;
+  }
+  const UsageSample& first = usage.samples(begin);
   int64_t grown = last.live_bytes() - first.live_bytes();
   int64_t history = last.history_bytes();
-  if (compacted) {
-    for (const UsageSample* sample : samples) {
-      history = std::max(history, sample->history_bytes());
-    }
-  } else {
-    // Do not let a single compaction hide the growth. Count only the rises of the history.
-    for (size_t i = 1; i < samples.size(); ++i) {
-      grown += std::max<int64_t>(samples[i]->history_bytes() - samples[i - 1]->history_bytes(), 0);
+  for (int i = begin; i + 1 < usage.samples_size(); ++i) {
+    const int64_t before = usage.samples(i).history_bytes();
+    if (counts_history) {
+      // Do not let a single compaction hide the growth. Count only the rises of the history.
+      grown += std::max<int64_t>(usage.samples(i + 1).history_bytes() - before, 0);
+    } else {
+      history = std::max(history, before);
     }
   }
   const int64_t basis = std::max<int64_t>(last.time() - first.time(), 0);
-  return {basis > 0 ? static_cast<double>(grown) / static_cast<double>(basis) : 0, basis,
-          last.live_bytes() + history};
+  const double rate = basis > 0 ? static_cast<double>(grown) / static_cast<double>(basis) : 0;
+  const auto room = static_cast<double>(std::max<int64_t>(quota - last.live_bytes() - history, 0));
+  return {counts_history, basis, rate,
+          room < rate * kForecastSecondsMax ? std::llround(room / rate) : INT64_MAX};
 }
 
-// Returns the growth over all samples or over the last hour, whichever is faster.
-Growth FastestGrowth(const UsageResponse& usage, bool compacted) {
-  const std::vector<const UsageSample*> all(usage.samples().pointer_begin(),
-                                            usage.samples().pointer_end());
-  const auto recent = std::ranges::find_if(
-      all, [&all](const UsageSample* s) { return s->time() >= all.back()->time() - kHourSeconds; });
-  const Growth overall = MeasureGrowth(all, compacted);
-  const Growth last_hour = MeasureGrowth({recent, all.end()}, compacted);
-  return last_hour.bytes_per_second > overall.bytes_per_second ? last_hour : overall;
+// Returns the forecast from the last day, or that from the last hour if it is faster and alarming.
+// REQUIRES: `facts` has a sample of the usage.
+Forecast ForecastQuota(const ClusterFacts& facts, int64_t quota) {
+  int64_t uptime = 0;
+  for (const MemberDiagnostics& member : facts.diagnostics.members()) {
+    uptime = std::max(uptime, member.uptime_seconds());
+  }
+  // A new cluster is filled first, and that growth does not last. So the first half of the uptime
+  // is left out. Data that was loaded in ten minutes no longer counts after twenty.
+  const auto extend = [&](int64_t seconds, bool counts_history) {
+    return ExtendGrowth(*facts.usage, std::min(seconds, uptime / 2), counts_history, quota);
+  };
+  const CompactionState compaction(facts.diagnostics);
+  bool counts_history = !compaction.is_regular();
+  if (compaction.awaits_first_compaction()) {
+    // The history grows only until that compaction, so it matters only if the store is full first.
+    const int64_t due_in = kFirstCompactionSeconds - compaction.merged.idle_seconds();
+    counts_history = extend(kHourSeconds, /*counts_history=*/true).seconds_left < due_in;
+  }
+  const Forecast day = extend(kDaySeconds, counts_history);
+  const Forecast hour = extend(kHourSeconds, counts_history);
+  return hour.is_alarming() && hour.bytes_per_second > day.bytes_per_second ? hour : day;
+}
+
+// Returns a text such as "full in 10h at the 3.6 MB/h that live data grew in the last 10h". It does
+// not say when the store is full unless `with_outlook` is true.
+std::string ForecastText(const Forecast& forecast, bool with_outlook) {
+  const std::string basis = SpanText(forecast.basis_seconds);
+  if (forecast.bytes_per_second <= 0) {
+    return "no growth in the last " + basis;
+  }
+  const char* const what = forecast.counts_history ? "live data and history" : "live data";
+  const std::string rate = SizeText(std::llround(forecast.bytes_per_second * kHourSeconds));
+  if (!with_outlook) {
+    return fmt::format("{} grew by {}/h in the last {}", what, rate, basis);
+  }
+  const int64_t left = forecast.seconds_left;
+  const std::string outlook =
+      left == 0 ? "no room for"
+                : fmt::format("full in {} at", left == INT64_MAX ? "over a year" : SpanText(left));
+  return fmt::format("{} the {}/h that {} grew in the last {}", outlook, rate, what, basis);
 }
 
 void CheckQuota(const ClusterFacts& facts, Findings& out) {
@@ -516,33 +589,18 @@ void CheckQuota(const ClusterFacts& facts, Findings& out) {
   if (quota == 0) {
     return out.Add(Verdict::kOk, SizeText(used) + " used; there is no quota");
   }
-  const bool compacted = CompactionState(facts.diagnostics).is_regular();
-  const Growth growth = FastestGrowth(*facts.usage, compacted);
-  const double rate = growth.bytes_per_second;
-  const auto room = static_cast<double>(std::max<int64_t>(quota - growth.peak_bytes, 0));
-  const int64_t left = room < rate * kForecastSecondsMax ? std::llround(room / rate) : INT64_MAX;
-  const std::string outlook =
-      room == 0 ? "no room for"
-                : fmt::format("full in {} at", left == INT64_MAX ? "over a year" : SpanText(left));
-  const std::string summary = fmt::format(
-      "{} of {} used ({}%); {} in the last {}", SizeText(used), SizeText(quota), used * 100 / quota,
-      rate <= 0 ? "no growth"
-                : fmt::format("{} the {}/h that {} grew", outlook,
-                              SizeText(std::llround(rate * kHourSeconds)),
-                              compacted ? "live data" : "live data and history"),
-      SpanText(growth.basis_seconds));
-  const bool reliable = growth.basis_seconds >= kForecastBasisSecondsMin;
+  const Forecast forecast = ForecastQuota(facts, quota);
+  const std::string size =
+      fmt::format("{} of {} used ({}%); ", SizeText(used), SizeText(quota), used * 100 / quota);
+  const bool is_brief = forecast.basis_seconds < kFailureBasisSecondsMin;
   const Verdict verdict =
-      VerdictOf(used >= quota || (reliable && left < kQuotaFailureSeconds),
-                used * 100 / quota >= kQuotaPercentMax ||
-                    (growth.basis_seconds >= kUrgentForecastBasisSecondsMin &&
-                     left < (reliable ? kQuotaWarningSeconds : kQuotaFailureSeconds)));
-  if (verdict == Verdict::kOk && !reliable) {
-    return out.Add(Verdict::kUnknown, summary,
-                   fmt::format("A reliable forecast needs a member that has run for {}.",
-                               SpanText(kForecastBasisSecondsMin)));
+      VerdictOf(used >= quota || (!is_brief && forecast.seconds_left < kQuotaFailureSeconds),
+                used * 100 / quota >= kQuotaPercentMax || forecast.is_alarming());
+  if (verdict == Verdict::kOk && (is_brief || forecast.seconds_left < kQuotaWarningSeconds)) {
+    return out.Add(Verdict::kUnknown, size + ForecastText(forecast, /*with_outlook=*/false),
+                   "That period is too short for a forecast. Run this again later.");
   }
-  out.Add(verdict, summary,
+  out.Add(verdict, size + ForecastText(forecast, /*with_outlook=*/true),
           "Find what takes the space with `mainstayctl du`. Delete keys, compact, or raise "
           "the limit that `mainstayctl quota status` shows, such as --quota-backend-bytes. See "
           "docs/operations/full-store.md.");

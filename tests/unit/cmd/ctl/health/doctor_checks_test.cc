@@ -119,6 +119,20 @@ class DoctorTest : public ::testing::Test {
     }
   }
 
+  // Like SetSizes(), for a cluster that began with the first sample. Its client compacts every five
+  // minutes, beginning in the tenth.
+  void SetNewCluster(int64_t age,
+                     const std::function<std::pair<int64_t, int64_t>(int64_t)>& sizes) {
+    SetSizes(age, sizes);
+    const bool was_compacted = age > 10 * kMinute;
+    for (MemberDiagnostics& own : *facts_.diagnostics.mutable_members()) {
+      own.set_uptime_seconds(age);
+      own.mutable_compaction()->set_compact_revision(was_compacted ? 4000 : -1);
+      own.mutable_compaction()->set_count(was_compacted ? 1 : 0);
+      own.mutable_compaction()->set_idle_seconds(was_compacted ? age % (5 * kMinute) : age);
+    }
+  }
+
   MemberReport& status(int number) { return *facts_.status.mutable_members(number - 1); }
   MemberDiagnostics& member(int number) { return *facts_.diagnostics.mutable_members(number - 1); }
   void ChangeCompaction(const std::function<void(CompactionFacts&)>& change) {
@@ -338,6 +352,27 @@ TEST_F(DoctorTest, WarnsUnlessEmergencyCompactionIsOffByChoice) {
   EXPECT_THAT(Check("compaction"), Has("unknown: emergency compaction is off"));
 }
 
+TEST_F(DoctorTest, AnUnfinishedTakeoverIsReportedOnlyAsMixedVersions) {
+  status(3).set_version("etcd 3.7.4");
+  member(1).mutable_compaction()->set_emergency_objection("member m3 runs etcd");
+  EXPECT_THAT(Check("compaction"), Has("ok: emergency compaction is off, because member m3 runs"));
+  EXPECT_THAT(Check("versions"), Has("warning: "));
+}
+
+TEST_F(DoctorTest, AdvisesTheEmergencyCompactionFlagOnlyWhereItHelps) {
+  const auto report_for = [this](const std::string& objection) {
+    member(1).mutable_compaction()->set_emergency_objection("member m3 " + objection);
+    return RenderFindings(Examine(facts_));
+  };
+  EXPECT_THAT(report_for("has --auto-compaction-retention without --emergency-compaction=true"),
+              Has("docs/operations/space-rules.md"));
+  for (const char* objection :
+       {"runs etcd", "has not reported its settings", "has a quota below 16 MiB",
+        "has a smaller quota, disk or memory than the majority"}) {
+    EXPECT_THAT(report_for(objection), ::testing::Not(Has("--emergency-compaction")));
+  }
+}
+
 TEST_F(DoctorTest, NeitherARestartNorARestoreCountsAsACompaction) {
   ChangeCompaction([](CompactionFacts& c) { c.set_count(0); });
   EXPECT_THAT(Check("compaction"), Has("unknown: not automatic; not compacted for 3m"));
@@ -430,11 +465,14 @@ TEST_F(DoctorTest, TheForecastLeavesRoomForThePeakOfTheHistory) {
 }
 
 TEST_F(DoctorTest, HistoryThatNobodyCompactsIsGrowth) {
-  ChangeCompaction([](CompactionFacts& c) { c.set_compact_revision(-1); });
-  SetSizes(kHour, [](int64_t at) { return std::pair(int64_t{0}, at * 1000); });
+  ChangeCompaction([](CompactionFacts& c) {
+    c.set_compact_revision(-1);
+    c.set_idle_seconds(7 * kDay);
+  });
+  SetSizes(kDay, [](int64_t at) { return std::pair(int64_t{0}, at * 1000); });
   EXPECT_THAT(Check("quota"),
               ::testing::ContainsRegex(
-                  "warning: .* full in 11d at the 3.6 MB/h that live data and history"));
+                  "warning: .* full in 10d at the 3.6 MB/h that live data and history"));
 }
 
 TEST_F(DoctorTest, TheForecastUsesRecentGrowthAndTheSmallestQuota) {
@@ -451,9 +489,53 @@ TEST_F(DoctorTest, TheForecastUsesRecentGrowthAndTheSmallestQuota) {
 
 TEST_F(DoctorTest, AForecastFromAFewMinutesWarnsOnlyIfItIsUrgent) {
   SetSizes(2 * kMinute, [](int64_t at) { return std::pair(at * 10'000, int64_t{0}); });
-  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("unknown: .* full in 27h"));
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("unknown: .* live data grew by 36 MB/h"));
   SetSizes(2 * kMinute, [](int64_t at) { return std::pair(at * kMegabyte, int64_t{0}); });
   EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("warning: .* full in 14m"));
+}
+
+TEST_F(DoctorTest, TheFirstFillingOfAClusterIsNotExtendedIntoAForecast) {
+  // The cluster gets 100 MB in its first ten minutes, and nothing afterward.
+  const auto sizes = [](int64_t at) {
+    return std::pair(std::min(at, 10 * kMinute) * 100 * kMegabyte / (10 * kMinute), int64_t{0});
+  };
+  for (int64_t age = kMinute; age <= kDay; age += age < kHour ? kMinute : kHour) {
+    SetNewCluster(age, sizes);
+    EXPECT_THAT(Check("quota"), ::testing::StartsWith(age < 20 * kMinute ? "unknown" : "ok"))
+        << age;
+    EXPECT_THAT(Check("quota"), ::testing::Not(Has("full in"))) << age;
+  }
+}
+
+TEST_F(DoctorTest, HistoryThatAwaitsItsFirstCompactionIsNotGrowth) {
+  // Without compactions, the history would fill the store in half an hour.
+  const auto sizes = [](int64_t at) {
+    const int64_t kept_seconds = at <= 10 * kMinute ? at : 5 * kMinute + at % (5 * kMinute);
+    return std::pair(kMegabyte, kept_seconds * 550'000);
+  };
+  for (int64_t age = kMinute; age <= kHour; age += kMinute) {
+    SetNewCluster(age, sizes);
+    EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("^(unknown|ok): .*no growth")) << age;
+  }
+}
+
+TEST_F(DoctorTest, ReportsANewClusterThatIsAboutToBeFull) {
+  SetNewCluster(3 * kMinute, [](int64_t at) { return std::pair(at * kMegabyte, int64_t{0}); });
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("warning: .* full in 13m"));
+  // The history fills the store before the first compaction.
+  SetNewCluster(3 * kMinute, [](int64_t at) { return std::pair(int64_t{0}, at * 2 * kMegabyte); });
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("warning: .* full in 5m .* and history"));
+  SetNewCluster(20 * kMinute, [](int64_t at) { return std::pair(at * 400'000, int64_t{0}); });
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("failure: .* full in 21m"));
+}
+
+TEST_F(DoctorTest, AForecastReachesFurtherTheLongerTheGrowthHasLasted) {
+  const auto sizes = [](int64_t at) { return std::pair(at * 5000, int64_t{0}); };
+  SetNewCluster(4 * kHour, sizes);
+  EXPECT_EQ(Check("quota"),
+            "unknown: 72 MB of 1.0 GB used (7%); live data grew by 18 MB/h in the last 2h");
+  SetNewCluster(8 * kHour, sizes);
+  EXPECT_THAT(Check("quota"), ::testing::ContainsRegex("warning: .* full in 47h"));
 }
 
 TEST_F(DoctorTest, WarnsOfAnAlmostFullStoreThatDoesNotGrow) {
