@@ -65,7 +65,8 @@ class Package:
         self.name, self.import_path, self.source = name, import_path, source
         self.directory = results_dir / name.replace('/', '-')
         self._list = self.directory / 'tests.txt'
-        self._binary = OUT / f'{self.directory.name}.test'
+        # Some tests expect the name that Go gives the binary, as that of their field manager.
+        self._binary = self.directory / f'{import_path.rpartition("/")[2]}.test'
 
     def records(self):
         """Returns the saved record of each test, or None for a test that has not run.
