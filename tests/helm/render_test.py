@@ -51,10 +51,10 @@ class Helm3Test(unittest.TestCase):
     version = HELM_VERSIONS[0]
 
     def setUp(self):
-        # This copy of the chart takes itself for connected to a cluster.
-        self.chart = shutil.copytree(
-            ROOT / CHART, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / 'chart'
-        )
+        # The tests render a copy of the chart. Like `cp -r`, it would keep a link as a link.
+        work = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.chart = shutil.copytree(ROOT / CHART, work / 'chart', symlinks=True)
+        # The copy takes itself for connected to a cluster.
         helpers = self.chart / 'templates/_helpers.tpl'
         helpers.write_text(helpers.read_text().replace('if not (lookup', 'if (lookup'))
 

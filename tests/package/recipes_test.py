@@ -54,6 +54,17 @@ class RecipesTest(TestCase):
             self.assertTrue(used, path)
             self.assertEqual(used - served, set(), path)
 
+    def test_the_chart_has_copies_of_the_dashboard_and_alerts(self):
+        def contents(directory):
+            files = [path for path in (ROOT / directory).iterdir() if not path.is_symlink()]
+            return {path.name: path.read_bytes() for path in files}
+
+        source, copy = 'deploy/monitoring', 'deploy/helm/mainstay/files'
+        self.assertTrue(
+            contents(copy) == contents(source),
+            f'{copy} is not a copy of {source}; run `rm {copy}/* && cp {source}/* {copy}/`',
+        )
+
     def test_the_zookeeper_guide_shows_the_real_output_of_its_commands(self):
         script = docs.shell_commands((ROOT / 'docs/getting-started/from-zookeeper.md').read_text())
         self.assertIn('#>', script)
