@@ -1,5 +1,6 @@
 """The stages of the chart's life cycle. Each begins and ends with three members."""
 
+import base64
 import datetime
 
 import yaml
@@ -110,11 +111,13 @@ def credentials(store):
 
     The pods must still shrink and grow the cluster.
     """
-    store.sh(
-        'echo changed >password.txt\n'
-        + section_blocks(OPERATE, 'Change or reset the password of root')[0]
-    )
+    change, supply = section_blocks(OPERATE, 'Change or reset the password of root')
+    store.sh('echo changed >password.txt\n' + change)
     (store.files / 'password').write_text('changed')
+    store.sh(supply)
+    supplied = base64.b64decode(store.get('secret store-root')['data']['password'])
+    assert supplied == b'changed', f'the Secret has the password {supplied}'
+    store.upgrade()  # The later stages expect the generated Secret.
     store.sh(*section_blocks(OPERATE, 'Renew the certificates'))
     store.check()
     original = store.get('secret store-mainstay-peer-tls')['data']['tls.crt']
