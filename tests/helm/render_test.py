@@ -1,6 +1,7 @@
 """Lints and renders the Helm chart with Helm 3 and 4. It needs no cluster."""
 
 import base64
+import fnmatch
 import json
 import pathlib
 import re
@@ -58,8 +59,8 @@ class Helm3Test(unittest.TestCase):
         helpers = self.chart / 'templates/_helpers.tpl'
         helpers.write_text(helpers.read_text().replace('if not (lookup', 'if (lookup'))
 
-    def helm(self, values, *command):
-        arguments = [*command, self.chart, '--kube-version=1.34.0', '-n', 'ns', '-f', '-']
+    def helm(self, values, command, *flags):
+        arguments = [command, self.chart, '--kube-version=1.34.0', '-n', 'ns', '-f', '-', *flags]
         values = {'image': {'repository': 'r'}, 'fullnameOverride': 's'} | values
         return subprocess.run(
             [helm(self.version), *arguments],
@@ -68,15 +69,22 @@ class Helm3Test(unittest.TestCase):
             capture_output=True,
         )
 
-    def render(self, values):
+    def render(self, values, *flags):
         """Returns the objects by "KIND/NAME"."""
-        done = self.helm(values, 'template')
+        done = self.helm(values, 'template', *flags)
         self.assertEqual(done.returncode, 0, done.stderr)
         return {
             f'{one["kind"]}/{one["metadata"]["name"]}': one
             for one in yaml.safe_load_all(done.stdout)
             if one
         }
+
+    def look_up_in_values(self):
+        """Makes the chart's `lookup` read the installed objects from the value `global`."""
+        lookup = r'lookup \S+ "(\w+)" \S+ (\$\w+)'
+        replacement = r'get $.Values.global (print "\1/" \2) | default dict'
+        for file in self.chart.glob('templates/*.yaml'):
+            file.write_text(re.sub(lookup, replacement, file.read_text()))
 
     def test_each_variant_passes_lint_and_mounts_the_files_that_it_names(self):
         for values in VARIANTS:
@@ -111,11 +119,7 @@ class Helm3Test(unittest.TestCase):
 
     def test_upgrades_that_would_stall_are_refused(self):
         installed = self.render({})
-        # From here on, `lookup` reads the installed objects from the values.
-        lookup = r'lookup \S+ "(\w+)" \S+ (\$\w+)'
-        replacement = r'get $.Values.global (print "\1/" \2)'
-        for file in self.chart.glob('templates/*.yaml'):
-            file.write_text(re.sub(lookup, replacement, file.read_text()))
+        self.look_up_in_values()
         self.render({'replicas': 1, 'global': installed})
         for values, error in (
             ({'tls': {'peerCommonName': 'peer'}}, 'peerCommonName cannot change'),
@@ -165,6 +169,50 @@ class Helm3Test(unittest.TestCase):
             self.assertEqual(subject.decode().rpartition('=')[2].strip(), name)
             self.assertEqual(requested[f'Certificate/s-{role}']['spec'].get('commonName', ''), name)
         self.assertIn("'--peer-cert-allowed-cn=peer.s.ns'", str(requested['StatefulSet/s']))
+
+    def test_releases_with_one_issuer_accept_only_their_own_certificates(self):
+        def identities(objects):
+            return {
+                name: one['spec'] for name, one in objects.items() if one['kind'] == 'Certificate'
+            }
+
+        own = self.render(EVERYTHING)
+        (container,) = own['StatefulSet/s']['spec']['template']['spec']['containers']
+        flags = dict(word.split('=', 1) for word in container['command'] if '=' in word)
+        allowed = flags['--client-cert-allowed-hostname'].split(',')
+
+        def is_client(certificate):
+            names = certificate['dnsNames']
+            return any(fnmatch.filter(allowed, name) for name in names)
+
+        def is_peer(certificate):
+            return certificate.get('commonName') == flags['--peer-cert-allowed-cn']
+
+        for role in 'admin', 'server', 'client':
+            self.assertTrue(is_client(own[f'Certificate/s-{role}']['spec']), role)
+        other_name = self.render(EVERYTHING | {'fullnameOverride': 't'})
+        other_namespace = self.render(EVERYTHING, '-n', 'other')
+        foreign = [*identities(other_name).values(), *identities(other_namespace).values()]
+        self.assertEqual(len(foreign), 8)
+        for certificate in foreign:
+            self.assertFalse(is_client(certificate), certificate)
+            self.assertFalse(is_peer(certificate), certificate)
+        # Version 0.4.0 gave these names to all releases. Only the applications keep their access.
+        self.assertFalse(is_client({'dnsNames': ['admin.invalid']}))
+        self.assertTrue(is_client({'dnsNames': ['client.invalid']}))
+
+    def test_certificates_that_an_upgrade_does_not_renew_need_no_new_name(self):
+        for values in {}, OWN_SECRETS:
+            self.assertNotIn('allowed-hostname', str(self.render(values)['StatefulSet/s']))
+
+    def test_a_new_release_with_an_issuer_needs_a_complete_peer_name(self):
+        namespace = '-n', 'n' * 63
+        refusal = self.helm(EVERYTHING, 'template', *namespace).stderr
+        self.assertIn('set tls.peerCommonName', refusal)
+        self.render({'tls': EVERYTHING['tls'] | {'peerCommonName': 'own'}}, *namespace)
+        installed = {'StatefulSet/s': self.render({}, *namespace)['StatefulSet/s']}
+        self.look_up_in_values()
+        self.render(EVERYTHING | {'global': installed}, *namespace)
 
     def test_the_monitoring_objects_contain_the_shipped_files(self):
         objects, shipped = self.render(EVERYTHING), ROOT / 'deploy/monitoring'

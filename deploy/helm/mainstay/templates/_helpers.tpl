@@ -31,8 +31,18 @@ labels: {{- toYaml $labels | nindent 2 }}
 {{ include "mainstay.fullname" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* The release's name among all releases of the Kubernetes cluster. */}}
+{{- define "mainstay.qualifiedName" -}}
+{{ include "mainstay.fullname" . }}.{{ .Release.Namespace }}
+{{- end }}
+
 {{- define "mainstay.peerCommonName" -}}
-{{ .Values.tls.peerCommonName | default (printf "peer.%s.%s" (include "mainstay.fullname" .) .Release.Namespace | trunc 64) }}
+{{ .Values.tls.peerCommonName | default (print "peer." (include "mainstay.qualifiedName" .) | trunc 64) }}
+{{- end }}
+
+{{/* The DNS name that marks a client certificate as one of this release. No host has it. */}}
+{{- define "mainstay.clientName" -}}
+client.{{ include "mainstay.qualifiedName" . }}.invalid
 {{- end }}
 
 {{/*
@@ -59,11 +69,11 @@ server:
   - {{ quote . }}
   {{- end }}
 client:
-  dnsNames: [client.invalid]
+  dnsNames: [{{ include "mainstay.clientName" . }}]
 {{- if .Values.auth.enabled }}
 admin:
   commonName: root
-  dnsNames: [admin.invalid]
+  dnsNames: [{{ include "mainstay.clientName" . }}]
 {{- end }}
 {{- end }}
 {{- end }}

@@ -4,6 +4,7 @@
 {{- $peerScheme := .Values.tls.peers | ternary "https" "http" }}
 {{- $roles := without (include "mainstay.certificates" . | fromYaml | keys | sortAlpha) "client" }}
 {{- $rootSecret := .Values.auth.existingSecret | default (print $name "-root") }}
+{{- $sharesCa := eq .Values.tls.source "certManager" }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if not (regexMatch (printf "%s://[^\"]*%s:2380" $peerScheme (regexQuoteMeta $domain)) (toJson .spec.template.spec)) }}
 {{- fail "the members' peer URLs cannot change; keep tls.peers and clusterDomain as they are in the running StatefulSet" }}
@@ -12,6 +13,13 @@
 {{- $flag := "--peer-cert-allowed-cn=" }}
 {{- if and (contains $flag (toJson $container.command)) (not (has (print $flag (include "mainstay.peerCommonName" $)) $container.command)) }}
 {{- fail "tls.peerCommonName cannot change, because old and new pods would reject each other; keep it as it is in the running StatefulSet" }}
+{{- end }}
+{{- else }}
+{{- $peerName := include "mainstay.peerCommonName" . }}
+{{- $isCutOff := and (not .Values.tls.peerCommonName) (ne $peerName (print "peer." (include "mainstay.qualifiedName" .))) }}
+{{- if and $sharesCa .Values.tls.peers $isCutOff }}
+{{- fail (print "the peer common name is cut to 64 characters, so another release may have it too; set tls.peerCommonName "
+  "to a name of its own, or to " $peerName " if this release already runs") }}
 {{- end }}
 {{- end -}}
 apiVersion: apps/v1
@@ -96,6 +104,11 @@ spec:
         - {{ $prefix }}key-file=/etc/mainstay/{{ $role }}/tls.key
         - {{ $prefix }}trusted-ca-file=/etc/mainstay/{{ $role }}/ca.crt
         - {{ $prefix }}client-cert-auth
+        {{- end }}
+        {{- if and $sharesCa .Values.tls.clients }}
+        # The issuer may also sign for other releases, whose admin certificates are root too. The second name is the
+        # server's, for pods without an admin certificate. Version 0.4.0 gave the third to the applications.
+        - --client-cert-allowed-hostname={{ include "mainstay.clientName" . }},{{ include "mainstay.qualifiedName" . }}.svc,client.invalid
         {{- end }}
         {{- if .Values.tls.peers }}
         # No certificate can list a pod's IP address, so the common name alone identifies a peer.
