@@ -6,6 +6,14 @@ tests:
   input_series:
   - {series: 'mainstay_failure_tolerance', values: 1x70 -1x70}
   - {series: 'mainstay_failure_tolerance_when_healthy', values: 1x140}
+  - {series: 'mainstay_failure_tolerance{job="standby"}', values: 1x140}
+  - {series: 'mainstay_failure_tolerance_when_healthy{job="standby"}', values: 1x140}
+  - {series: 'etcd_network_known_peers{job="standby",Remote="51"}', values: 1x140}
+  - {series: 'etcd_network_active_peers{job="standby",Remote="51"}', values: 1x70 0x70}
+  - {series: 'etcd_server_proposals_committed_total{job="standby"}', values: 0+60x140}
+  - {series: 'etcd_server_proposals_applied_total{job="standby",instance="s1"}', values: 0+60x70 4200x70}
+  - {series: 'etcd_server_is_learner{job="standby",instance="s1"}', values: 1x140}
+  - {series: 'etcd_server_id{job="standby",instance="s1",server_id="51"}', values: 1x140}
   - {series: 'mainstay_stalled_seconds{stage="wal"}', values: 0x70 30+60x70}
   - {series: 'mainstay_store_faulty', values: 0x70 1x70}
   - {series: 'mainstay_log_incomplete', values: 0x70 1x70}
@@ -59,7 +67,56 @@ tests:
   - {series: 'mainstay_shadow_etcd_quota_bytes', values: 100x140}
   promql_expr_test:
   - {expr: ALERTS, eval_time: 70m, exp_samples: []}
-  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 39}]}
+  - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 140m, exp_samples: [{labels: '{}', value: 41}]}
+# Only a learner that has been a member for an hour fires the alerts for learners. In each job, the
+# series without an instance are those of a voter.
+- interval: 1m
+  input_series:
+  # The learner is down, and exports nothing.
+  - {series: 'etcd_network_known_peers{job="dead",Remote="51"}', values: 1x120}
+  - {series: 'etcd_network_active_peers{job="dead",Remote="51"}', values: 1x100 0x20}
+  - {series: 'mainstay_failure_tolerance{job="dead"}', values: 1x120}
+  - {series: 'mainstay_failure_tolerance_when_healthy{job="dead"}', values: 1x120}
+  # The learner is connected, but applies only half of the writes.
+  - {series: 'etcd_network_known_peers{job="slow",Remote="51"}', values: 1x120}
+  - {series: 'etcd_server_proposals_committed_total{job="slow"}', values: 0+60x120}
+  - {series: 'etcd_server_proposals_applied_total{job="slow",instance="s1"}', values: 0+30x120}
+  - {series: 'etcd_server_is_learner{job="slow",instance="s1"}', values: 1x120}
+  - {series: 'etcd_server_id{job="slow",instance="s1",server_id="51"}', values: 1x120}
+  # A new member was added 50 minutes ago, and has neither a connection nor data.
+  - {series: 'etcd_network_known_peers{job="joining",Remote="51"}', values: _x70 1x50}
+  - {series: 'etcd_network_active_peers{job="joining",Remote="51"}', values: _x70 0x50}
+  - {series: 'mainstay_failure_tolerance{job="joining"}', values: 1x120}
+  - {series: 'mainstay_failure_tolerance_when_healthy{job="joining"}', values: 1x120}
+  - {series: 'etcd_server_proposals_committed_total{job="joining"}', values: 0+60x120}
+  - {series: 'etcd_server_proposals_applied_total{job="joining",instance="s1"}', values: _x70 0x50}
+  - {series: 'etcd_server_is_learner{job="joining",instance="s1"}', values: 1x120}
+  - {series: 'etcd_server_id{job="joining",instance="s1",server_id="51"}', values: 1x120}
+  # The learner restarts, and is always scraped a minute before the voter.
+  - {series: 'etcd_network_known_peers{job="current",Remote="51"}', values: 1x120}
+  - {series: 'etcd_network_active_peers{job="current",Remote="51"}', values: 1x116 0x2 1x1}
+  - {series: 'mainstay_failure_tolerance{job="current"}', values: 1x120}
+  - {series: 'mainstay_failure_tolerance_when_healthy{job="current"}', values: 1x120}
+  - {series: 'etcd_server_proposals_committed_total{job="current"}', values: 0+60x120}
+  - {series: 'etcd_server_proposals_applied_total{job="current",instance="s1"}', values: 0 0+60x119}
+  - {series: 'etcd_server_is_learner{job="current",instance="s1"}', values: 1x120}
+  - {series: 'etcd_server_id{job="current",instance="s1",server_id="51"}', values: 1x120}
+  # A voter is down and behind.
+  - {series: 'etcd_network_known_peers{job="voter",Remote="51"}', values: 1x120}
+  - {series: 'etcd_network_active_peers{job="voter",Remote="51"}', values: 0x120}
+  - {series: 'mainstay_failure_tolerance{job="voter"}', values: 0x120}
+  - {series: 'mainstay_failure_tolerance_when_healthy{job="voter"}', values: 1x120}
+  - {series: 'etcd_server_proposals_committed_total{job="voter"}', values: 0+60x120}
+  - {series: 'etcd_server_proposals_applied_total{job="voter",instance="s1"}', values: 0x120}
+  - {series: 'etcd_server_is_learner{job="voter",instance="s1"}', values: 0x120}
+  - {series: 'etcd_server_id{job="voter",instance="s1",server_id="51"}', values: 1x120}
+  promql_expr_test:
+  - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+    eval_time: 120m
+    exp_samples:
+    - {labels: '{alertname="MainstayLearnerDown",job="dead"}', value: 1}
+    - {labels: '{alertname="MainstayLearnerBehind",job="slow"}', value: 1}
+    - {labels: '{alertname="MainstayFailureToleranceReduced",job="voter"}', value: 1}
 # Each state of a shadow fires only its own alert. A restart fires none, and neither does an etcd
 # that reports no quota, or another job that is down.
 - interval: 1m

@@ -1,5 +1,5 @@
-# Prometheus alerts on the metrics that Mainstay exports in addition to etcd's. Use them together
-# with etcd's own rules. Each summary names a runbook. See docs/operations/monitoring.md.
+# Prometheus alerts on conditions that etcd's own rules do not cover. Use both together. Each
+# summary names a runbook. See docs/operations/monitoring.md.
 #
 # The label `check` names the check of `mainstayctl status` that reports the same condition. A
 # critical alert is a failure there. Alerts without that label describe load, past events or a dead
@@ -32,6 +32,35 @@ groups:
       summary: >-
         The member's stage {{ $labels.stage }} makes no progress. Clients may not notice it yet.
         See docs/operations/troubleshooting.md.
+  # The next two rules are for a learner that stays, such as a standby. They ignore a member in its
+  # first hour, in which it may still be joining. The label Remote is the learner's member ID.
+  #
+  # If a member is connected to all voters, a peer to which it is not connected must be a learner.
+  - alert: MainstayLearnerDown
+    expr: >-
+      max by (job, Remote) (etcd_network_active_peers and on (job, instance)
+      mainstay_failure_tolerance == mainstay_failure_tolerance_when_healthy) == 0
+      and on (job, Remote) etcd_network_known_peers offset 1h == 1
+    for: 5m
+    labels: {severity: warning, check: members}
+    annotations:
+      summary: >-
+        The learner {{ $labels.Remote }} is down or cut off, so a failover to it would lose writes.
+        See docs/kubernetes/standby-site.md#4-monitor-the-standby.
+  # The members are scraped at different moments, so the offset must exceed the scrape interval.
+  - alert: MainstayLearnerBehind
+    expr: >-
+      label_replace(etcd_server_id, "Remote", "$1", "server_id", "(.*)")
+      and on (job, instance) etcd_server_is_learner == 1
+      and on (job, instance) etcd_server_proposals_applied_total
+      < on (job) group_left max by (job) (etcd_server_proposals_committed_total offset 2m)
+      and on (job, Remote) etcd_network_known_peers offset 1h == 1
+    for: 5m
+    labels: {severity: warning, check: members}
+    annotations:
+      summary: >-
+        The learner is more than two minutes behind, so a failover to it may lose those writes.
+        See docs/kubernetes/standby-site.md#4-monitor-the-standby.
   - alert: MainstayStoreFaulty
     expr: mainstay_store_faulty == 1
     for: 1m

@@ -668,6 +668,8 @@ class AlertRulesTest : public DoctorTest {
         status(1).set_faulty(true);
       });
     }
+    ExpectState("LearnerDown", [&] { status(1).set_problem("does not respond"); });
+    ExpectState("LearnerBehind", [&] { status(1).set_problem("is catching up"); });
     ExpectState("MemberOfAnotherHistory",
                 [&] { status(1).set_problem("belongs to another lineage"); });
     ExpectState("SplitDetected", [&] { status(1).set_split("m3 runs twice"); });
