@@ -137,3 +137,13 @@ def crc32c_update(register, data):
         for _ in range(8):
             register = register >> 1 ^ 0x82F63B78 * (register & 1)
     return register
+
+
+def set_format(directory, number):
+    """Writes the format `number` into each member.id below `directory`. Returns the former one."""
+    for path in directory.rglob('member.id'):
+        _, former, identity = path.read_text().split(' crc ')[0].split(' ', 2)
+        line = f'format {number} {identity}'
+        checksum = crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF
+        path.write_text(f'{line} crc {checksum:08x}\n')
+    return int(former)

@@ -91,6 +91,18 @@ class DataTest(TestCase):
                 switch(member, new(), how)
                 self.assertEqual(describe(member), expected)
 
+    def test_the_old_release_refuses_an_upgraded_directory_and_does_it_no_harm(self):
+        (member,) = self.cluster(1).members
+        switch(member, OLD)
+        switch(member, new())
+        member.put({'after the upgrade': LARGE})
+        expected = member.contents()
+        member.kill()
+        member.binary = OLD / 'mainstay'
+        self.assertIn('start the newer version that wrote it', member.startup_error())
+        switch(member, new())
+        self.assertEqual(member.contents(), expected)
+
     def test_an_old_snapshot_is_restored(self):
         (source,) = self.cluster(1).members
         switch(source, OLD)

@@ -314,6 +314,12 @@ Status CheckFormat(FileSystem& files, const std::string& dir) {
                   dir + kMemberIdFile, *format));
 }
 
+// Returns true if `dir`/member.id names the format of Mainstay 0.4.0, or cannot be read.
+bool MayHavePreviousFormat(FileSystem& files, const std::string& dir) {
+  const auto line = ReadCheckedLine(files, dir + kMemberIdFile).value_or(std::nullopt);
+  return !line || line->starts_with(fmt::format("format {} ", kDataDirFormat));
+}
+
 // Determines the current store, the member's identity, and whether the store may be opened.
 Status FindStore(FileSystem& files, DataDir* dir) {
   MS_ASSIGN_OR_RETURN(dir->identity, ReadMemberId(files, dir->member));
@@ -478,7 +484,8 @@ Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& 
   MS_RETURN_IF_ERROR(RemoveUnusedStores(files, dir, /*confirmed=*/true));
   for (const std::string& directory : {dir.store, dir.member}) {
     MS_ASSIGN_OR_RETURN(const std::optional<LogIdentity> found, ReadMemberId(files, directory));
-    if (!found) {
+    // The new format number keeps 0.4.0 from opening what this version is about to write.
+    if (!found || MayHavePreviousFormat(files, directory)) {
       MS_RETURN_IF_ERROR(WriteMemberId(files, directory, identity));
     }
   }

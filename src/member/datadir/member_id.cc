@@ -13,15 +13,25 @@ namespace {
 
 // The files hold one line each. The limit only keeps a damaged file from filling the memory.
 constexpr uint64_t kMemberIdBytesMax = 4096;
+// The format that this version writes. It also reads the formats from kDataDirFormat on. The number
+// must rise with every release from which there is no way back, because nothing else stops an older
+// release from opening the directory (decision D200).
+constexpr unsigned kNewestFormat = 5;
 
-std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
+std::string MemberIdText(const LogIdentity& identity, unsigned format = kNewestFormat) {
   return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
 }
 
-// Returns true if `text` ends with the checksum that it would have in the current format.
-bool HasChecksumOfCurrentFormat(std::string_view text, const LogIdentity& identity) {
-  const std::string current = MemberIdText(identity);
-  return text.ends_with(current.substr(current.rfind(' ')));
+// Returns true if `text` ends with the checksum that it would have in a format that this version
+// reads.
+bool HasChecksumOfKnownFormat(std::string_view text, const LogIdentity& identity) {
+  for (unsigned format = kDataDirFormat; format <= kNewestFormat; ++format) {
+    const std::string known = MemberIdText(identity, format);
+    if (text.ends_with(known.substr(known.rfind(' ')))) {
+      return true;
+    }
+  }
+  return false;
 }
 
 }  // namespace
@@ -35,19 +45,19 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   std::istringstream words(text.value_or(""));
   std::string label;
   unsigned format = 0;
-  const bool newer = words >> label >> format && label == "format" && format > kDataDirFormat;
+  const bool newer = words >> label >> format && label == "format" && format > kNewestFormat;
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
   // A format number that is too high means either a newer Mainstay version or a corrupted digit. To
-  // tell them apart, rebuild the line with the current format number. If the file's checksum
-  // matches the rebuilt line, the digit was corrupted. If not, report the newer format. Ignoring
-  // the file as damaged would let this version open files that it does not understand.
-  if (newer && !HasChecksumOfCurrentFormat(*text, identity)) {
+  // tell them apart, rebuild the line with each known format number. If the file's checksum matches
+  // a rebuilt line, the digit was corrupted. If not, report the newer format. Ignoring the file
+  // as damaged would let this version open files that it does not understand.
+  if (newer && !HasChecksumOfKnownFormat(*text, identity)) {
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
                     "the newer version that wrote it",
-                    path, format, kDataDirFormat));
+                    path, format, kNewestFormat));
   }
   if (text.ok() && *text == MemberIdText(identity, format)) {
     return identity;

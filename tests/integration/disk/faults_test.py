@@ -21,7 +21,7 @@ from tests.harness import (
     start_together,
     wait_until,
 )
-from tests.harness.member_state import crc32c_update, files, revision
+from tests.harness.member_state import files, revision, set_format
 
 
 def pairs(prefix, count, size=100):
@@ -453,13 +453,20 @@ class DiskFaultTest(TestCase):
         # If assertEqual() failed, it would compute a diff of the 1 MB key.
         self.assertTrue(member.contents() == written, 'the contents differ from what was written')
 
+    def test_a_directory_of_the_previous_format_is_raised_so_that_its_release_refuses_it(self):
+        member = self.member()
+        member.put({'key': 'value'})
+        member.kill()
+        set_format(member.dir, 4)
+        member.start()
+        formats = [path.read_text().split()[1] for path in member.dir.rglob('member.id')]
+        self.assertEqual(formats, ['5', '5'])
+        self.assertEqual(member.ctl('get', 'key', '--print-value-only'), 'value\n')
+
     def test_a_directory_of_an_older_format_is_rejected_and_left_untouched(self):
         member = self.member()
         member.kill()
-        for path in member.dir.rglob('member.id'):
-            line = path.read_text().split(' crc ')[0].replace('format 4 ', 'format 3 ')
-            checksum = crc32c_update(0xFFFFFFFF, line.encode()) ^ 0xFFFFFFFF
-            path.write_text(f'{line} crc {checksum:08x}\n')
+        set_format(member.dir, 3)
         refusal = 'says format 3; it was written by a Mainstay older than 0.4.0'
 
         def assert_rejected():

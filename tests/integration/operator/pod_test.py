@@ -20,6 +20,7 @@ from tests.harness import (
     self_signed_certificate,
     wait_until,
 )
+from tests.harness.member_state import set_format
 from tests.harness.servers import Background, server_context
 
 LIMIT_S = 180
@@ -242,6 +243,20 @@ class PodTest(TestCase):
         self.assertNotIn('metadata', self.api.record)
         for old in ('1/data.before', '2/data.removed', '2/data.removed-2'):
             self.assertTrue((self.work / old / 'member').exists(), old)
+
+    def test_a_pod_that_is_rolled_back_stops_alone_and_keeps_its_data(self):
+        members = self.scale(3)
+        self.pods[2].stop()
+        # The volume now looks as if a later release had used it.
+        current = set_format(self.work / '2/data', 99)
+        self.launch(2)
+        self.wait(lambda: not self.pods[2].is_running())
+        self.assertIn('start the newer version that wrote it', str(self.api.events))
+        self.assertEqual([path.name for path in (self.work / '2').iterdir()], ['data'])
+        self.ctl(0, 'put', 'key', 'written meanwhile')
+        set_format(self.work / '2/data', current)
+        self.assertEqual(self.scale(3), members)
+        self.assert_value(2, 'written meanwhile')
 
     def test_only_a_pod_without_data_needs_the_api(self):
         self.api.down = True

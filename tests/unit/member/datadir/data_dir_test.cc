@@ -247,8 +247,8 @@ TEST_F(DataDirTest, RebuildingAnIntactWalAborts) {
 TEST_F(DataDirTest, NewerFormatIsRejected) {
   const std::string path = options_.data_dir + "/member/member.id";
   Touch(path);
-  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 5 and what else it holds").ok());
-  EXPECT_NE(OpenError().find("says format 5"), std::string::npos) << OpenError();
+  ASSERT_TRUE(WriteFileAtomically(files_, path, "format 6 and what else it holds").ok());
+  EXPECT_NE(OpenError().find("says format 6"), std::string::npos) << OpenError();
 }
 
 TEST_F(DataDirTest, OlderFormatIsRejectedInEitherCopy) {
