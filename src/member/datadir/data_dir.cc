@@ -302,7 +302,7 @@ bool LogIsBlank(FileSystem& files, const std::string& wal_dir) {
          log->hard_state.term == Term(0);
 }
 
-// Fails if `dir`/member.id names a format that is older than kDataDirFormat.
+// Fails if `dir`/member.id names a format that is older than kOldestDataDirFormat.
 Status CheckFormat(FileSystem& files, const std::string& dir) {
   const std::optional<unsigned> format = OldFormatOf(files, dir);
   if (!format) {
@@ -317,7 +317,7 @@ Status CheckFormat(FileSystem& files, const std::string& dir) {
 // Returns true if `dir`/member.id names the format of Mainstay 0.4.0, or cannot be read.
 bool MayHavePreviousFormat(FileSystem& files, const std::string& dir) {
   const auto line = ReadCheckedLine(files, dir + kMemberIdFile).value_or(std::nullopt);
-  return !line || line->starts_with(fmt::format("format {} ", kDataDirFormat));
+  return !line || line->starts_with(fmt::format("format {} ", kOldestDataDirFormat));
 }
 
 // Determines the current store, the member's identity, and whether the store may be opened.

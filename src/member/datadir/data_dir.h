@@ -124,9 +124,9 @@ bool HasMember(FileSystem& files, const Options& options);
 // that the directory is writable. Creates the subdirectories of a new data directory with mode
 // 0700.
 StatusOr<DataDir> OpenDataDir(FileSystem& files, const Options& options);
-// Writes any missing or damaged copies of member.id, and deletes old stores that a snapshot has
-// replaced. Call this function only after checking that the current store matches the WAL. Until
-// that check has passed, an old store may still be needed.
+// Writes any missing or damaged copies of member.id, and those that name an older format. Deletes
+// old stores that a snapshot has replaced. Call this function only after checking that the current
+// store matches the WAL. Until that check has passed, an old store may still be needed.
 Status ConfirmDataDir(FileSystem& files, const DataDir& dir, const LogIdentity& identity);
 // Checks that a WAL or store belongs to this data directory. `found` holds the member and cluster
 // IDs that were read from `path`. Returns FailedPrecondition if they differ from the directory's

@@ -13,19 +13,15 @@ namespace {
 
 // The files hold one line each. The limit only keeps a damaged file from filling the memory.
 constexpr uint64_t kMemberIdBytesMax = 4096;
-// The format that this version writes. It also reads the formats from kDataDirFormat on. The number
-// must rise with every release from which there is no way back, because nothing else stops an older
-// release from opening the directory (decision D200).
-constexpr unsigned kNewestFormat = 5;
 
-std::string MemberIdText(const LogIdentity& identity, unsigned format = kNewestFormat) {
+std::string MemberIdText(const LogIdentity& identity, unsigned format = kDataDirFormat) {
   return LineWithChecksum(fmt::format("format {} {}", format, identity.ToString()));
 }
 
 // Returns true if `text` ends with the checksum that it would have in a format that this version
 // reads.
 bool HasChecksumOfKnownFormat(std::string_view text, const LogIdentity& identity) {
-  for (unsigned format = kDataDirFormat; format <= kNewestFormat; ++format) {
+  for (unsigned format = kOldestDataDirFormat; format <= kDataDirFormat; ++format) {
     const std::string known = MemberIdText(identity, format);
     if (text.ends_with(known.substr(known.rfind(' ')))) {
       return true;
@@ -45,7 +41,7 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
   std::istringstream words(text.value_or(""));
   std::string label;
   unsigned format = 0;
-  const bool newer = words >> label >> format && label == "format" && format > kNewestFormat;
+  const bool newer = words >> label >> format && label == "format" && format > kDataDirFormat;
   uint64_t cluster = 0, member = 0, instance = 0;
   words >> std::hex >> label >> cluster >> label >> member >> label >> instance;
   const LogIdentity identity{MemberId(member), ClusterId(cluster), instance};
@@ -57,7 +53,7 @@ StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::
     return FailedPrecondition(
         fmt::format("{} says format {}, but this version of Mainstay reads formats up to {}; start "
                     "the newer version that wrote it",
-                    path, format, kNewestFormat));
+                    path, format, kDataDirFormat));
   }
   if (text.ok() && *text == MemberIdText(identity, format)) {
     return identity;
@@ -72,7 +68,7 @@ std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir) {
   const std::string line =
       ReadWholeFile(files, dir + kMemberIdFile, kMemberIdBytesMax).value_or("");
   const bool intact = line == LineWithChecksum(line.substr(0, line.rfind(" crc ")));
-  for (unsigned format = 1; intact && format < kDataDirFormat; ++format) {
+  for (unsigned format = 1; intact && format < kOldestDataDirFormat; ++format) {
     if (line.starts_with(fmt::format("format {} ", format))) {
       return format;
     }

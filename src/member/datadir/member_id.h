@@ -21,8 +21,12 @@ namespace mainstay::member {
 
 inline constexpr char kMemberIdFile[] = "/member.id";
 inline constexpr char kDirectoryIdFile[] = "/directory.id";
-// The version number of the data directory's format that this version writes.
-inline constexpr unsigned kDataDirFormat = 4;
+// The number of the data directory's format that this version writes. It must rise with every
+// release from which there is no way back, because nothing else stops an older release from opening
+// the directory (decision D200).
+inline constexpr unsigned kDataDirFormat = 5;
+// The oldest format that this version reads, which is that of Mainstay 0.4.0.
+inline constexpr unsigned kOldestDataDirFormat = 4;
 
 // The member ID, the cluster ID and a random instance number, which tells apart two directories
 // that were created with the same flags. Startup compares the copies, so that a WAL or store from
@@ -32,7 +36,7 @@ using LogIdentity = wal::Metadata;
 // Returns the identity in `dir`/member.id, or nullopt if that file is absent or damaged.
 StatusOr<std::optional<LogIdentity>> ReadMemberId(FileSystem& files, const std::string& dir);
 // Returns the format in `dir`/member.id, if that file is intact and the format is below
-// kDataDirFormat. The checksum matters, because a corrupted digit must not keep a member from
+// kOldestDataDirFormat. The checksum matters, because a corrupted digit must not keep a member from
 // starting.
 std::optional<unsigned> OldFormatOf(FileSystem& files, const std::string& dir);
 // Writes `dir`/member.id. The file is durable when this returns.
