@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <cstdint>
 #include <span>
 #include <utility>
 #include <vector>
@@ -29,6 +30,8 @@ class BoundedQueue {
     kPushed,
     kPushedFirst,  // The item was added to an empty queue. The caller must wake the consumer.
   };
+  // Creates a queue without a capacity, for items whose number is limited elsewhere.
+  BoundedQueue() : count_max_(SIZE_MAX) {}
   explicit BoundedQueue(size_t count_max) : count_max_(count_max) {}
 
   // Adds `item` unless the queue is full.

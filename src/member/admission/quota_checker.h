@@ -106,7 +106,7 @@ class QuotaChecker {
   // Receives the keys of finished writes, so that the thread that finishes one has constant work.
   // The capacity 0 means no limit, because a dropped item would leave its keys unfinished forever.
   const std::shared_ptr<BoundedQueue<HeldKeys>> finished_ =
-      std::make_shared<BoundedQueue<HeldKeys>>(0);
+      std::make_shared<BoundedQueue<HeldKeys>>();
 
   Mutex mu_;
   Unfinished unfinished_ ABSL_GUARDED_BY(mu_);

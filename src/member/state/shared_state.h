@@ -161,11 +161,10 @@ struct SharedState {
   std::atomic<bool> accepting{false};  // True while the member accepts requests.
   std::atomic<bool> stopping{false};   // True once a graceful shutdown has begun.
 
-  // The input queues of the wal thread and the apply thread. Items are added with Push(), which
-  // ignores the capacities given here. The queues still stay short, because Raft's flow control
-  // limits the entries in flight.
-  WalQueue wal_queue{1 << 20};
-  ApplyQueue apply_queue{1 << 22};
+  // The input queues of the wal thread and the apply thread. They need no capacity, because Raft's
+  // flow control limits the entries in flight (docs/internals/threads.md).
+  WalQueue wal_queue;
+  ApplyQueue apply_queue;
   Waker raft;
   Waker wal;
   Waker apply;
