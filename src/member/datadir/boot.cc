@@ -279,6 +279,8 @@ StatusOr<RecoveredLog> ReplaceLog(const BootContext& boot, const Status& damage,
                               open_log = boot.open_log]() -> StatusOr<RecoveredLog> {
     MS_RETURN_IF_ERROR(RebuildLog(files, options, plan));
     MS_RETURN_IF_ERROR(WriteDirectoryId(files, plan.member_dir, id));
+    // This startup has skipped ConfirmDataDir(), which would have raised the format.
+    MS_RETURN_IF_ERROR(WriteMemberId(files, plan.member_dir, plan.kept.metadata));
     return open_log(plan.wal_dir, std::nullopt, plan.kept.snapshot.id());
   });
   return log;

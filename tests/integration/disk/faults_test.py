@@ -463,6 +463,16 @@ class DiskFaultTest(TestCase):
         self.assertEqual(formats, ['5', '5'])
         self.assertEqual(member.ctl('get', 'key', '--print-value-only'), 'value\n')
 
+    def test_the_format_is_also_raised_if_the_first_start_replaces_a_damaged_wal(self):
+        _, follower, _ = self.cluster(3).start()
+        follower.put(pairs('k', 150))
+        follower.kill()
+        set_format(follower.dir, 4)
+        zero_a_block(follower.wal_segments()[-1])
+        follower.start()
+        self.assertTrue(follower.wait_for_log('the Raft log is complete again'))
+        self.assertRegex((follower.dir / 'member/member.id').read_text(), '^format 5 ')
+
     def test_a_directory_of_an_older_format_is_rejected_and_left_untouched(self):
         member = self.member()
         member.kill()
