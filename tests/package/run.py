@@ -659,7 +659,8 @@ class PackageTest(unittest.TestCase):
 
     @needs('helm')
     def test_chart_archive_renders_with_the_image_of_the_release(self):
-        self.assertIn(f':{TAG}', sh('helm template a build/package/*.tgz --set image.repository=etcd'))
+        rendered = sh('helm template a build/package/*.tgz --set image.repository=etcd')
+        self.assertIn(f'etcd:{TAG}', rendered)
 
     @needs('skopeo', 'umoci')
     def test_image_starts_as_any_user(self):

@@ -43,10 +43,7 @@ def write_debs(build):
     write_sbom_and_licenses(build, f'mainstay_{version}_{build.arch}.deb', debian / 'mainstay.sbom')
     write_sbom(build, f'mainstay-etcd_{version}_all.deb', debian / 'mainstay-etcd.sbom')
     sources = sorted(
-        {
-            f'{component.source} (= {component.source_version})'
-            for component in build.components
-        }
+        {f'{component.source} (= {component.source_version})' for component in build.components}
     )
     run_or_exit(
         'env',
