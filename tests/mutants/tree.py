@@ -50,11 +50,16 @@ TESTS = (
 # What the Python tests need besides the programs.
 HELPERS = ('damage_store', 'load', 'read_faults')
 
+# The arguments are a module, and those of its test, which it may read when it is imported.
 LIST_PYTHON_TESTS = """
 import importlib, sys, unittest
-for suite in unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(sys.argv[1])):
-    for test in suite:
-        print(*test.id().split('.')[-2:], sep='.')
+def show(item):
+    if isinstance(item, unittest.TestSuite):
+        for part in item:
+            show(part)
+    else:
+        print(*item.id().split('.')[-2:], sep='.')
+show(unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(sys.argv.pop(1))))
 """
 
 
@@ -157,5 +162,6 @@ class Tree:
         command, directory, _ = self._registered(name)
         script = pathlib.Path(command[2]).relative_to(self.directory)
         module = '.'.join(script.with_suffix('').parts)
-        listing = run_or_exit(sys.executable, '-c', LIST_PYTHON_TESTS, module, cwd=self.directory)
+        lister = sys.executable, '-c', LIST_PYTHON_TESTS, module, *command[3:]
+        listing = run_or_exit(*lister, cwd=self.directory)
         return [Case(f'{name} {test}', [*command, test], directory) for test in listing.split()]
