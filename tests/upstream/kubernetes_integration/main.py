@@ -144,6 +144,20 @@ def _save(path, text):
     partial.rename(path)
 
 
+def working_directory(import_path, source):
+    """Returns the directory in which the tests of a package run, which is usually its `source`."""
+    if import_path != GROUPS['etcd']:
+        return source
+    # TestEtcdStoragePath reads files of the module k8s.io/api at their path in Kubernetes'
+    # repository. It needs no file of its own package.
+    api, directory = OUT / 'layout/staging/src/k8s.io/api', OUT / 'layout/test/integration/etcd'
+    for path in api.parent, directory:
+        path.mkdir(parents=True, exist_ok=True)
+    api.unlink(missing_ok=True)
+    api.symlink_to(golang.go(HERE, 'list', '-m', '-f', '{{.Dir}}', 'k8s.io/api').strip())
+    return directory
+
+
 def find_packages(binary):
     """Returns the packages of each group, with the results that were saved for this `binary`."""
     tested = hashlib.sha256(binary.read_bytes() + (HERE / 'go.sum').read_bytes())
@@ -153,7 +167,9 @@ def find_packages(binary):
     for group, top in GROUPS.items():
         lines = golang.go(HERE, 'list', '-f', template, f'{top}/...').splitlines()
         groups[group] = [
-            Package(group + path.removeprefix(top), path, source, results_dir)
+            Package(
+                group + path.removeprefix(top), path, working_directory(path, source), results_dir
+            )
             for path, source in (line.split(' ', 1) for line in lines)
         ]
         if not groups[group]:
