@@ -12,7 +12,7 @@
 #include "base/common/coding.h"
 #include "base/common/sha256.h"
 #include "base/env/file_system.h"
-#include "store/snapshot/bolt_writer.h"
+#include "tests/support/bolt_database.h"
 #include "tests/support/bucket.h"
 #include "tests/support/test_dir.h"
 
@@ -36,14 +36,15 @@ class BackupArchiveTest : public ::testing::Test, public Clock {
   WallTime WallNow() const override { return now_; }
 
   Label AddBackup(uint64_t index, WallTime time) { return AddBackup({1, index, time, 1}); }
-  Label AddBackup(const Label& label) {
+  // Entries can be replayed on the backup only if `database` has a Raft index, and this `hash`.
+  Label AddBackup(const Label& label,
+                  const std::string& database = snapshot::BoltDatabase({}),
+                  uint32_t hash = 0) {
     const std::string name = archive_.SnapshotName(label);
-    std::string database;
-    const snapshot::BoltWriter::Layout empty = snapshot::BoltWriter(&database).Finish();
-    database.insert(0, snapshot::BoltWriter::MetaPages(empty));
     const std::string frame = codec_.Encode(name, 0, database);
     EXPECT_EQ(target_->Put(name, frame), Status());
     EXPECT_EQ(archive_.WriteManifest({.label = label,
+                                      .hash = hash,
                                       .size = database.size(),
                                       .packed_size = frame.size(),
                                       .sha256 = Hex(Sha256Of(database))}),

@@ -86,7 +86,13 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
 }
 
 TEST_F(BackupArchiveTest, TheIdleTimeBeforeAClusterStoppedCanBeRestored) {
-  AddBackup(1, 1h);
+  std::string one;
+  AppendBE64(&one, 1);
+  const std::string database = snapshot::BoltDatabase(
+      {{"meta", {{"confState", R"({"voters":[1]})"}, {"consistent_index", one}, {"term", one}}}});
+  ASSERT_EQ(WriteFileAtomically(PosixFileSystem(), dir_ + "/db", database), Status());
+  const auto original = Replay::Open(env_, dir_ + "/db", dir_ + "/db.store").value();
+  AddBackup({1, 1, 1h, 1}, database, original->View()->HashKv(0).value()->hash);
   BackupLease backup_lease(archive_, env_, 1s);
   ASSERT_EQ(backup_lease.Read(), Status());
   ASSERT_EQ(backup_lease.Write({.point = {1}, .as_of = 3h, .timeline = 1, .saved = 1},
