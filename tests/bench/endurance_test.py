@@ -1,6 +1,7 @@
 """Usage: endurance_test.py BIN_DIR
 
-Tests the verdict and the chart of the endurance run on invented samples.
+Tests the verdict and the chart of the endurance run on invented samples, and its visitors' ledger
+on a real member.
 """
 
 import random
@@ -8,6 +9,7 @@ import xml.dom.minidom
 
 from tests.bench.endurance import chart, verdict
 from tests.bench.endurance.faults import FAULTS
+from tests.bench.endurance.visitors import LEDGER, LEDGER_KEYS, Visitors
 from tests.harness import TestCase, main
 
 MINUTES = [i / 12 for i in range(1, 721)]
@@ -177,6 +179,24 @@ class VerdictTest(TestCase):
             run = good_run()
             run['sample'][100]['members']['m1'][field] = 1
             self.assertEqual(len(verdict.failures(run)), 1, field)
+
+
+class LedgerTest(TestCase):
+    def test_the_ledger_stays_small_and_remembers_a_lost_write_after_reusing_its_key(self):
+        member, visitors = self.member(), Visitors(server=None)
+
+        def write_each_key():
+            for _ in range(LEDGER_KEYS):
+                visitors.tried['write'] += 1
+                self.assertTrue(visitors.write(member))
+
+        write_each_key()
+        self.assertEqual(visitors.lost_writes(member), 0)
+        member.ctl('del', f'{LEDGER}7')
+        self.assertEqual(visitors.lost_writes(member), 1)
+        write_each_key()
+        self.assertEqual(visitors.lost_writes(member), 1)
+        self.assertEqual(len(member.contents()), LEDGER_KEYS)
 
 
 if __name__ == '__main__':

@@ -9,6 +9,8 @@ import subprocess
 from tests.harness import encode
 
 LEDGER = '/ledger/'
+# The ledger reuses its keys. If it grew, so would every backup, and that would look like a leak.
+LEDGER_KEYS = 200
 PATIENCE_S = 3
 # The value cache holds the pods only while they are listed. With random lists alone, a pause of two
 # minutes lowers the memory of the judged member by a seventh, which can hide a leak or look like
@@ -22,7 +24,10 @@ class Visitors:
     def __init__(self, server):
         self.server = server
         self.tried, self.succeeded = collections.Counter(), collections.Counter()
-        self.acknowledged = set()  # The encoded keys of the ledger, each of which is written once.
+        self.acknowledged = {}  # The last acknowledged value of each key of the ledger, encoded.
+        # The keys and values of the writes without a response, which may take effect at any time.
+        self.unacknowledged = set()
+        self.lost = 0  # The writes that were missing when their key was written again.
 
     def visit(self, random, ended):
         """Makes visits until the event `ended` is set."""
@@ -38,10 +43,22 @@ class Visitors:
                 self.succeeded[kind.__name__] += kind(member)
 
     def write(self, member):
-        key = encode(f'{LEDGER}{self.tried["write"]}')
-        if member.post('kv/put', {'key': key, 'value': key}, PATIENCE_S)[0] == 200:
-            self.acknowledged.add(key)
-        return key in self.acknowledged
+        """Overwrites a key of the ledger, and checks that its previous write was still there."""
+        number = self.tried['write']
+        key, value = encode(f'{LEDGER}{number % LEDGER_KEYS}'), encode(str(number))
+        self.unacknowledged.add((key, value))
+        request = {'key': key, 'value': value, 'prev_kv': True}
+        status, body = member.post('kv/put', request, PATIENCE_S)
+        if status != 200:
+            return False
+        self.unacknowledged.remove((key, value))
+        self.lost += self._is_lost(key, json.loads(body).get('prev_kv', {}).get('value'))
+        self.acknowledged[key] = value
+        return True
+
+    def _is_lost(self, key, found):
+        """Returns whether the value `found`, or None, shows that a write to `key` is lost."""
+        return found != self.acknowledged.get(key) and (key, found) not in self.unacknowledged
 
     def lease(self, member):
         """Attaches a key to a new lease and renews the lease.
@@ -87,8 +104,10 @@ class Visitors:
                 load.kill()
 
     def lost_writes(self, member):
-        """Returns the number of acknowledged writes to the ledger that the member lacks."""
+        """Returns the number of acknowledged writes to the ledger that were lost earlier, or that
+        the member lacks now.
+        """
         request = {'key': encode(LEDGER), 'range_end': encode(LEDGER + '~')}
         stored = member.call('kv/range', request).get('kvs', [])
-        intact = {pair['key'] for pair in stored if pair['value'] == pair['key']}
-        return len(self.acknowledged - intact)
+        values = {pair['key']: pair['value'] for pair in stored}
+        return self.lost + sum(self._is_lost(key, values.get(key)) for key in self.acknowledged)
