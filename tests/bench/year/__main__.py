@@ -107,7 +107,8 @@ def main():
     if options.publish:
         plan = verdict.plan_of(run)
         conditions = f'{plan.days} days in {run["end"][0]["minute"]:.0f} minutes, seed {plan.seed}'
-        Run('year', run['start'][0], conditions).finish(not failed, verdict.work_done(run))
+        summary = '; '.join([*verdict.failures(run), verdict.work_done(run)])
+        Run('year', run['start'][0], conditions).finish(not failed, summary)
         IMAGE.write_text(chart.draw(run))
         block = f'\n\n{result}\n\n![Each figure over the year](../images/{IMAGE.name})\n\n'
         marked = r'(?s)(?<=<!-- year: result -->).*?(?=<!-- end -->)'
