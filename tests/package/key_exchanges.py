@@ -40,7 +40,7 @@ def _client_hello(groups):
     extensions = {
         SUPPORTED_VERSIONS: _vector(1, b'\3\4'),
         SUPPORTED_GROUPS: _vector(2, b''.join(group.to_bytes(2) for group in groups)),
-        SIGNATURE_ALGORITHMS: _vector(2, b'\4\3\x08\4'),  # ECDSA and RSA-PSS, with SHA-256.
+        SIGNATURE_ALGORITHMS: _vector(2, b'\6\3'),  # ECDSA with P-521, as --auto-tls needs.
         KEY_SHARE: _vector(2, b''),
     }
     encoded = b''.join(kind.to_bytes(2) + _vector(2, data) for kind, data in extensions.items())

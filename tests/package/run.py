@@ -655,6 +655,7 @@ class PackageTest(unittest.TestCase):
         sh('mkdir ours; tar -xzf build/package/etcd-v*-amd64.tar.gz -C ours --strip-components=1')
         expected = self.key_exchanges_of('etcd', os.path.dirname(shutil.which('etcd')))
         self.assertEqual(expected['chosen on 2379'], 'X25519MLKEM768')
+        self.maxDiff = None
         self.assertEqual(self.key_exchanges_of('mainstay', 'ours'), expected)
 
     @needs('helm')
