@@ -660,7 +660,8 @@ class PackageTest(unittest.TestCase):
 
     @needs('helm')
     def test_chart_archive_renders_with_the_image_of_the_release(self):
-        rendered = sh('helm template a build/package/*.tgz --set image.repository=etcd')
+        values = 'image.repository=etcd,auth.existingSecret=root,tls.source=certManager'
+        rendered = sh(f'helm template a build/package/*.tgz --set {values},tls.issuerRef.name=ca')
         self.assertIn(f'etcd:{TAG}', rendered)
 
     @needs('skopeo', 'umoci')
