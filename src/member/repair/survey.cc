@@ -32,13 +32,18 @@ const Survey::Report* Survey::ReportOf(const std::string& url) {
     return nullptr;
   }
   std::optional<Report>& report = reports_[url];
+  // The claim comes first, because it dates the member list. Suppose that a lagging server catches
+  // up between the two requests. In the other order, its old list would pass for the newest (I3).
+  const StatusOr<PeerDocument> lineage = get_(url, transport::kLineageRoute.path);
+  if (!lineage.ok()) {
+    return nullptr;
+  }
   const StatusOr<PeerDocument> list = get_(url, transport::kMembersRoute.path);
   if (!list.ok() || list->status != kHttpOk || list->body.size() > kMemberListBytesMax) {
     return nullptr;
   }
   StatusOr<std::vector<membership::Member>> members = membership::MembersFromJson(list->body);
-  const StatusOr<PeerDocument> lineage = get_(url, transport::kLineageRoute.path);
-  if (!members.ok() || !lineage.ok()) {
+  if (!members.ok()) {
     return nullptr;
   }
   // etcd does not know the route. Any other failure must not make a server pass for etcd.

@@ -93,9 +93,9 @@ class SplitGuardTest : public RepairFixture, public RepairHost {
   void OnDiverged(const std::string&) override { ADD_FAILURE(); }
 
   bool ready_ = true, holds_data_ = true;
-  std::function<void()> during_survey_;  // Runs once, at the next request for a member list.
+  std::function<void()> during_survey_;  // Runs once, at the next request to another server.
   PeerGetter getter_ = [this](const std::string& url, const char* path) {
-    if (during_survey_ && transport::kMembersRoute.Matches(path)) {
+    if (during_survey_ && url != UrlOfServer(2)) {
       std::exchange(during_survey_, nullptr)();
     }
     return servers_.Get(url, path);
@@ -273,7 +273,7 @@ TEST_F(SplitGuardTest, AWaitingFounderSurveysANewCallerWithoutDelay) {
   Pass(seconds(3));
   during_survey_ = [&] { CalledBy(5); };
   Pass(seconds(1));
-  EXPECT_EQ(servers_.Asked(5, transport::kMembersRoute), 1);
+  EXPECT_EQ(servers_.Asked(5, transport::kLineageRoute), 1);
 }
 
 TEST_F(SplitGuardTest, AFounderWaitsUntilItLeadsWithASoundStore) {
@@ -656,12 +656,12 @@ TEST_F(SplitGuardTest, CallersCannotMakeTheMemberAskManyServersOrForLong) {
   Pass(seconds(3));
   CalledBy(10);
   Pass(seconds(60));
-  EXPECT_EQ(servers_.Asked(9, transport::kMembersRoute), 0);
-  EXPECT_EQ(servers_.Asked(26, transport::kMembersRoute), 0);
-  const ptrdiff_t surveys = servers_.Asked(25, transport::kMembersRoute);
+  EXPECT_EQ(servers_.Asked(9, transport::kLineageRoute), 0);
+  EXPECT_EQ(servers_.Asked(26, transport::kLineageRoute), 0);
+  const ptrdiff_t surveys = servers_.Asked(25, transport::kLineageRoute);
   EXPECT_EQ(surveys, 7);
-  EXPECT_EQ(servers_.Asked(1, transport::kMembersRoute), surveys);
-  EXPECT_EQ(servers_.Asked(10, transport::kMembersRoute), surveys + 3);
+  EXPECT_EQ(servers_.Asked(1, transport::kLineageRoute), surveys);
+  EXPECT_EQ(servers_.Asked(10, transport::kLineageRoute), surveys + 3);
 }
 
 TEST_F(SplitGuardTest, ACallerIsSurveyedUntilSixSecondsAfterItsCall) {
@@ -669,7 +669,7 @@ TEST_F(SplitGuardTest, ACallerIsSurveyedUntilSixSecondsAfterItsCall) {
   Pass(seconds(1));
   CalledBy(4);
   Pass(seconds(60));
-  EXPECT_EQ(servers_.Asked(4, transport::kMembersRoute), 7);
+  EXPECT_EQ(servers_.Asked(4, transport::kLineageRoute), 7);
 }
 
 TEST_F(SplitGuardTest, ACallersUrlThatLeadsBackToThisProcessIsIgnored) {
@@ -688,9 +688,9 @@ TEST_F(SplitGuardTest, ACallerCannotEvadeTheCheckOfItsCertificate) {
   guard_->NoticeCaller({"https://h5"}, /*same_cluster=*/true);
   RefusedBy(1);
   Pass();
-  EXPECT_THAT(servers_.requests,
-              ::testing::UnorderedElementsAre("https://h2/mainstay/history", "https://h5/members",
-                                              "http://h1/members"));
+  EXPECT_THAT(servers_.requests, ::testing::UnorderedElementsAre("https://h2/mainstay/history",
+                                                                 "https://h5/mainstay/history",
+                                                                 "http://h1/mainstay/history"));
   servers_.Run({1}, {Served(1)}, kTheirs);
   Pass(seconds(1));
   EXPECT_NE(Reported(), "") << "the URL of a member is trusted";

@@ -110,7 +110,8 @@ class StartCheckTest : public RepairFixture {
 
 TEST_F(StartCheckTest, AFirstStartCreatesTheClusterIfThePeersAreSilent) {
   EXPECT_EQ(Start(), "created");
-  EXPECT_EQ(servers_.requests, (std::vector{Url(1) + "/members", Url(3) + "/members"}));
+  EXPECT_EQ(servers_.requests, (std::vector{Url(1) + transport::kLineageRoute.path,
+                                            Url(3) + transport::kLineageRoute.path}));
 }
 
 TEST_F(StartCheckTest, AMemberThatCannotAskItsPeersStarts) {
@@ -297,7 +298,7 @@ TEST_F(ForcedStartTest, ANewFlagTakesEffectBesideMembersWithoutAQuorum) {
 
 TEST_F(ForcedStartTest, SilentMembersAreAskedTwiceBeforeTheyAreForcedOut) {
   EXPECT_EQ(Start(), "forced");
-  EXPECT_EQ(std::ranges::count(servers_.requests, Url(1) + "/members"), 2);
+  EXPECT_EQ(std::ranges::count(servers_.requests, Url(1) + transport::kLineageRoute.path), 2);
 }
 
 TEST_F(ForcedStartTest, ARefusedFlagStaysRefusedUntilAStartWithoutIt) {

@@ -80,6 +80,21 @@ TEST_F(SurveyTest, AReadProvesAQuorumIfTheServerIsUnchangedAfterIt) {
       << "no usable response";
 }
 
+// The cluster of the servers 4 to 6 has removed a member, whose address this cluster uses now.
+TEST_F(SurveyTest, AServerThatCatchesUpWhileItIsAskedDoesNotPassOffItsOldListAsTheNewest) {
+  const MemberList current{Served(4), Served(5), Served(6)};
+  servers_.Run({4, 5, 6}, current, kTheirs);
+  servers_[4].members.push_back(Served(2));
+  servers_[5].claim->places.config_index = servers_[6].claim->places.config_index = Index(20);
+  const auto get = [&](const std::string& url, const char* path) {
+    StatusOr<PeerDocument> response = servers_.Get(url, path);
+    servers_[4].members = current;
+    servers_[4].claim->places.config_index = Index(20);
+    return response;
+  };
+  EXPECT_EQ(Survey(get, own_).Ask(UrlOfServer(4)), nullptr);
+}
+
 TEST_F(SurveyTest, AClusterThatHasNeverServedIsNotAskedForARead) {
   servers_.Run({1}, {Initial(1), Initial(2), Initial(3)}, {});
   EXPECT_FALSE(HasQuorum(1));
