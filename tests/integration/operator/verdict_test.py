@@ -192,9 +192,12 @@ class VerdictTest(TestCase):
         self.backup_cluster.start()
         self.backup_cluster.wait_until_archived(m1)
         earlier = m1.lineage_id()
-        for member in self.backup_cluster.members:
+        # A stop flushes the store. After a crash of so new a member, only its lineage would show
+        # during the replay of its WAL that it has served.
+        m3.stop()
+        for member in m1, m2:
             member.kill()
-            member.dir = member.dir if member is m3 else member.dir.with_suffix('.restored')
+            member.dir = member.dir.with_suffix('.restored')
         output = self.backup_cluster.attempt(
             'restore', '--from', self.backup_cluster.url, *m1.identity_flags()
         ).stdout
