@@ -109,9 +109,13 @@ class WriteSearch {
     return query_.has_enough(rows);
   }
   bool KnowsItsFirstWrite() const {
-    // The time 1 precedes every write. The answer is OutOfRange only if their times are known.
-    return out_.history.compact_revision() <= 2 &&
-           absl::IsOutOfRange(cluster_.RevisionAt(1).status());
+    // The time 1 precedes every write. The answer is OutOfRange only if the times of the retained
+    // writes are known. A compaction may have just removed the others, so check for one afterward.
+    if (!absl::IsOutOfRange(cluster_.RevisionAt(1).status())) {
+      return false;
+    }
+    const StatusOr<KeyHistoryResponse> now = cluster_.Describe();
+    return now.ok() && now->compact_revision() <= 2;
   }
   // Returns true if the query begins before this era, and the backups have an earlier one.
   bool ReachesEarlierEra() const {

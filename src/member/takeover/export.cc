@@ -369,8 +369,8 @@ Status PutOwnFilesAside(FileSystem& files,
     const bool has_own_prefix = std::ranges::any_of(
         kOwnFilePrefixes, [&plain](std::string_view prefix) { return plain.starts_with(prefix); });
     const bool is_own = has_own_prefix || std::ranges::count(kOtherOwnFiles, name) > 0;
-    // The lock file stays for now, because the caller holds its lock. If it moved, another process
-    // could create and lock a new one.
+    // The lock file is not moved here, because the caller holds its lock. If it moved, another
+    // process could create and lock a new one.
     if (is_own && name != member::kLockFile) {
       MS_RETURN_IF_ERROR(MoveDurably(files, name, member_dir, member_dir + kOwnFilesDir));
     }

@@ -1,0 +1,81 @@
+// Tests when a list of writes continues in the backups.
+#include "cmd/undelete/write_list.h"
+
+#include <gtest/gtest.h>
+
+#include "proto/mainstay/backup.pb.h"
+
+namespace mainstay::undelete {
+namespace {
+
+// The fixture is also the cluster. It has no write to the listed key, and makes no backups.
+class WriteListTest : public ::testing::Test, public Cluster {
+ protected:
+  Status Admin(const google::protobuf::Message& request,
+               google::protobuf::Message* response) const override {
+    if (request.GetDescriptor() == RevisionAtTimeRequest::descriptor()) {
+      return AnswerTimeRequest();
+    }
+    if (request.GetDescriptor() == BackupStatusRequest::descriptor()) {
+      was_asked_for_backups_ = true;
+      return absl::OkStatus();
+    }
+    auto& history = static_cast<KeyHistoryResponse&>(*response);
+    history.set_revision(6);
+    history.set_compact_revision(compact_revision_);
+    return absl::OkStatus();
+  }
+  StatusOr<pb::RangeResponse> Range(const pb::RangeRequest&) const override {
+    return FailedPrecondition("unused");
+  }
+  StatusOr<pb::TxnResponse> Txn(const pb::TxnRequest&) const override {
+    return FailedPrecondition("unused");
+  }
+  StatusOr<bool> HasLease(int64_t) override { return false; }
+  Status ReadEvents(const Selection&, int64_t, int64_t, const EventVisitor&) const override {
+    return FailedPrecondition("unused");
+  }
+  MonoTime Now() const override { return {}; }
+  void Sleep(std::chrono::nanoseconds) const override {}
+
+  Status AnswerTimeRequest() const {
+    compact_revision_ = is_compacted_meanwhile_ ? 3 : 0;
+    return is_restored_ && !is_compacted_meanwhile_
+               ? FailedPrecondition("revisions 1 to 2 have no recorded time")
+               : absl::OutOfRangeError("that is before the earliest retained time");
+  }
+
+  // Lists the writes to one key, and returns true if the search has looked for backups.
+  bool SearchesBackups() {
+    const cmd::Command command = WithPastFlags({});
+    cmd::FlagSet flags;
+    flags.Add(command.flags);
+    PastReader past(*this, flags, std::string("unused"));
+    const WriteQuery query{.selection = {.kind = Selection::Kind::kKey, .name = "key"},
+                           .patience = std::chrono::minutes(1)};
+    EXPECT_EQ(ListWrites(past, query).status(), absl::OkStatus());
+    return was_asked_for_backups_;
+  }
+
+  bool is_restored_ = false;
+  bool is_compacted_meanwhile_ = false;  // A compaction arrives just before the request for a time.
+  mutable int64_t compact_revision_ = 0;
+  mutable bool was_asked_for_backups_ = false;
+};
+
+TEST_F(WriteListTest, AClusterWithItsWholeHistoryNeedsNoBackups) {
+  EXPECT_FALSE(SearchesBackups());
+}
+
+TEST_F(WriteListTest, TheTimeBeforeARestoreIsSearched) {
+  is_restored_ = true;
+  EXPECT_TRUE(SearchesBackups());
+}
+
+TEST_F(WriteListTest, ACompactionDuringTheSearchDoesNotHideARestore) {
+  is_restored_ = is_compacted_meanwhile_ = true;
+  EXPECT_TRUE(SearchesBackups());
+}
+
+}  // namespace
+}  // namespace mainstay::undelete
