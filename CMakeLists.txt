@@ -1,7 +1,7 @@
 # The top-level build file of Mainstay. docs/internals/source-layout.md describes the libraries and
 # the dependencies that are allowed between them. tools/dev check_layers enforces those rules.
 cmake_minimum_required(VERSION 3.25)
-project(mainstay VERSION 0.4.0 LANGUAGES C CXX)
+project(mainstay VERSION 0.5.0 LANGUAGES C CXX)
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
