@@ -7,7 +7,7 @@ import types
 import unittest
 import unittest.mock
 
-from tests.partial_failures import report, run
+from tests.partial_failures import page, report, run
 
 GOALS = [{'name': 'hidden', 'about': '', 'scenarios': ['a', 'b', 'c']}]
 
@@ -130,6 +130,35 @@ class ReportTest(unittest.TestCase):
         with self.assertRaises(SystemExit) as raised, contextlib.redirect_stdout(io.StringIO()):
             has_passed('safe', 'cannot run')
         self.assertEqual(raised.exception.code, 77)
+
+
+class PageTest(unittest.TestCase):
+    def setUp(self):
+        def safe(name, server, failed):
+            client = {'writes': 600, 'failed_writes': failed, 'reads': 500, 'failed_reads': 0}
+            local = client | {'failed_writes': 99}
+            return result(name, server, clients=[local, client], goals={'hidden': failed == 0})
+
+        self.scenarios = [{'name': name, 'about': f'fault {name}'} for name in 'abc']
+        self.results = [
+            safe('a', 'mainstay', 0),
+            safe('a', 'etcd', 7),
+            safe('b', 'mainstay', 2),
+            safe('b', 'etcd', 0),
+            result('c', 'mainstay', 'unsafe'),
+            result('c', 'etcd', 'not applicable'),
+        ]
+
+    def test_a_table_has_every_scenario_of_its_goal(self):
+        text = ' '.join(page.goal_section(GOALS[0], self.scenarios, self.results).split())
+        self.assertIn('| Fault a | 0 of 1,100 | 7 of 1,100 |', text)
+        self.assertIn('| Fault c | unsafe | not applicable |', text)
+        self.assertIn('Mainstay met it in 1 of 3 scenarios, and etcd in 1 of 2.', text)
+
+    def test_a_loss_is_named(self):
+        text = ' '.join(page.comparison(self.scenarios, self.results).split())
+        self.assertIn('| `b` | 2 of 1,100 | 0 of 1,100 |', text)
+        self.assertNotIn('`a`', text)
 
 
 if __name__ == '__main__':

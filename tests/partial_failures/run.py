@@ -1,7 +1,8 @@
 """Injects partial network and disk failures into Mainstay or etcd. See docs/internals/testing.md.
 
 The command fails if a cluster is unsafe or does not recover, or if a fault has no effect. Without
---quick, it also fails if Mainstay misses a goal for what the clients notice.
+--quick, it also fails if Mainstay misses a goal for what the clients notice. A run of all scenarios
+with --server both --publish also writes the figures of docs/concepts/single-faults.md.
 """
 
 import argparse
@@ -19,7 +20,7 @@ import time
 from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, cannot_run, prepare, run_or_exit
 from tests.harness.steps import Step, exit_on_sigterm, run_step
-from tests.partial_failures import report
+from tests.partial_failures import page, report
 from tests.release.results import Run, add_publish_option, stamp_of
 
 # The short form has one fault of each mechanism. None of them depends on chance or on the speed of
@@ -311,6 +312,8 @@ def main():
         print(summary)
         passed = has_passed(results, misses)
         run.finish(passed, summary)
+    if args.publish and args.server == 'both' and not args.names:
+        page.publish(catalog, results, stamp, conditions)
     sys.exit(0 if passed else 1)
 
 

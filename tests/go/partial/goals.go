@@ -25,7 +25,7 @@ var goals = []goal{
 	{
 		// In these faults, one member is useless but reachable. The writes that it has already forwarded may fail.
 		Name:      "contained",
-		About:     "that client has at most 15 failed requests, gets no event over 4 s late, and loses no lease of 10 s",
+		About:     "the client with every endpoint has at most 15 failed requests, gets no event over 4 s late, and loses no lease of 10 s",
 		Scenarios: bothRoles("isolate", "deaf", "mtu", "jumbo", "lossy", "hang-sync", "hang-disk", "hang-read", "hang-apply"),
 		metBy: forClientAll(func(e experience) bool {
 			return e.failed() <= 15 && e.WatchDelay <= 4 && !slices.Contains(e.LostLeases, longLeaseTTL)
