@@ -1,6 +1,7 @@
-"""Writes the figures of docs/concepts/single-faults.md from one run of all scenarios on both servers.
+"""Writes the figures of docs/concepts/single-faults.md from a run on both servers.
 
-The tables have every scenario of a goal, so that no result is left out. report.py describes a result.
+The tables have every scenario of a goal, so that no result is left out. report.py describes the
+fields of a result.
 """
 
 import textwrap
