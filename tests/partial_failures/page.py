@@ -65,11 +65,14 @@ def comparison(scenarios, results):
         for result in results
         if 'clients' in result
     }
+    compared = sum(
+        all((scenario['name'], server) in failed for server in SERVERS) for scenario in scenarios
+    )
     worse = report.worse_than_etcd(results)
     summary = (
         f'The run had {len(scenarios)} scenarios, including pairs of faults and starved members. '
-        f'In {len(worse) or "none"} of them, the client with every endpoint had more failed '
-        'requests with Mainstay than with etcd.'
+        f'Both servers ran {compared} of them. In {len(worse) or "none"} of those, the client with '
+        'every endpoint had more failed requests with Mainstay than with etcd.'
     )
     rows = [[f'`{name}`', *(failed[name, server] for server in SERVERS)] for name in worse]
     header = ['Scenario', *(f'Failed requests, {title}' for title in SERVERS.values())]

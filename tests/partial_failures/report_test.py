@@ -160,6 +160,11 @@ class PageTest(unittest.TestCase):
         self.assertIn('| `b` | 2 of 1,100 | 0 of 1,100 |', text)
         self.assertNotIn('`a`', text)
 
+    def test_only_scenarios_with_both_results_count_as_compared(self):
+        text = ' '.join(page.comparison(self.scenarios, self.results).split())
+        self.assertIn('had 3 scenarios', text)
+        self.assertIn('Both servers ran 2 of them. In 1 of those,', text)
+
 
 if __name__ == '__main__':
     unittest.main()
