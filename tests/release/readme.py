@@ -2,7 +2,8 @@
 
 The commands run in order in one shell. They use port 2379, where this machine may have a server
 with real data, so the shell has its own network. That needs root. The programs in build/release/bin
-must be built. debian.py runs the commands that come before "Use it".
+must be built. debian.py runs the commands that come before "Use it". Before the last command, which
+ends the demo, the test also restores the demo's snapshot as the linked page describes.
 
 In the README's output, "..." stands for any lines, or for the rest of a line. IDs, times and
 revisions may differ. A revision that the README repeats must be the same one each time, and a
@@ -18,8 +19,9 @@ import select
 import shutil
 import subprocess
 import tempfile
+import time
 
-from tests.harness import ROOT, wait_until
+from tests.harness import ROOT, docs, wait_until
 from tests.harness.prepare import cannot_run
 
 COMMAND_LIMIT_S = 120
@@ -65,6 +67,25 @@ def parse(readme):
         examples += [Example(*each) for each in found]
     assert examples, 'the README shows no commands with their output'
     return script, examples
+
+
+def with_restore(examples):
+    """Returns the README's Examples with a loss of its application and a restore of its snapshot
+    before the last one.
+    """
+    (restore,) = docs.section_blocks('operations/snapshots.md', "Restore the README's cluster")
+    (api_server,) = (each for each in examples if each.command.startswith('kube-apiserver '))
+    manifest = '-f ../docs/examples/web.yaml'
+    return [
+        *examples[:-1],
+        Example(f'kubectl delete {manifest}\n', '...\n'),
+        Example(restore, '...\n'),
+        Example('mainstayctl endpoint health --cluster\n', '...\n'),
+        api_server,
+        Example('kubectl get --raw /readyz\n', 'ok\n'),
+        Example(f'kubectl diff {manifest}\n', ''),
+        examples[-1],
+    ]
 
 
 def match(shown, printed, revisions):
@@ -133,6 +154,10 @@ class Terminal:
             lambda shown: '-'.join(self._revisions[name] for name in shown.groups()),
             example.command,
         )
+        # Kubernetes records the time of a manager's write in whole seconds. `history` cannot name
+        # the manager of a second write in the same second, but no reader types that fast.
+        second = int(time.time())
+        wait_until(lambda: int(time.time()) != second)
         print(f'$ {command}', end='', flush=True)
         status = printed = None
 
@@ -185,7 +210,7 @@ def use_it():
         # Only the installation needs this machine's network.
         subprocess.run(['bash', '-exc', installation], cwd=directory, check=True)
         try:
-            run_examples(directory, examples)
+            run_examples(directory, with_restore(examples))
         except AssertionError:
             for log in directory.glob('demo/*.log'):
                 print(f'== {log.name}', *log.read_text().splitlines()[-5:], sep='\n')
