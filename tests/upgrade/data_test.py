@@ -36,6 +36,11 @@ def commit_of(binaries):
     return re.search(r'Git SHA: (\S+)', check_output(binaries / 'mainstay', '--version'))[1]
 
 
+def format_of(member):
+    """Returns the number of the format of the member's data directory."""
+    return int((member.dir / 'member/member.id').read_text().split()[1])
+
+
 def old_ctl(member, *arguments):
     """Runs the old release's mainstayctl, which must succeed."""
     check_output(OLD / 'mainstayctl', '--endpoints', member.address, *arguments)
@@ -91,15 +96,20 @@ class DataTest(TestCase):
                 switch(member, new(), how)
                 self.assertEqual(describe(member), expected)
 
-    def test_the_old_release_refuses_an_upgraded_directory_and_does_it_no_harm(self):
+    def test_the_old_release_does_an_upgraded_directory_no_harm(self):
         (member,) = self.cluster(1).members
         switch(member, OLD)
+        old_format = format_of(member)
         switch(member, new())
         member.put({'after the upgrade': LARGE})
         expected = member.contents()
         member.kill()
         member.binary = OLD / 'mainstay'
-        self.assertIn('start the newer version that wrote it', member.startup_error())
+        if old_format < format_of(member):
+            self.assertIn('start the newer version that wrote it', member.startup_error())
+        else:
+            member.start()
+            self.assertEqual(member.contents(), expected)
         switch(member, new())
         self.assertEqual(member.contents(), expected)
 
