@@ -227,9 +227,14 @@ class UndoTest(UndeleteTestCase):
             *arguments, '--settle=1h', f'--scratch-dir={self.backup_cluster.scratch}'
         )
         wait_until(lambda: PASSWORD in self.values())
+        # The command is killed in its pause, after it has marked the write as done. An earlier kill
+        # meets a known fault: see "If the run is interrupted" in docs/backups/undo.md.
+        (plan,) = self.saved_plans()
+        wait_until(lambda: (plan / 'progress').read_bytes().startswith((b'+', b'-+')))
         command.process.kill()
         command.process.wait()
         self.assertNotIn(DATABASE, self.values())
+        self.assertEqual(self.entries()[0]['first_revision'], deleted + 1)
         self.compact()
         output = self.run_ctl(*arguments, '--from=file:///missing')
         self.assertIn('from the saved plan', output)
