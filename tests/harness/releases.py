@@ -7,7 +7,10 @@ from .prepare import cannot_run, run_or_exit
 from .process import ROOT
 
 # The commit of each release from which a rolling upgrade must work, oldest first.
-RELEASES = {'0.4.0': '057a34682078cf84e3161d61132d03dee41152aa'}
+RELEASES = {
+    '0.4.0': '057a34682078cf84e3161d61132d03dee41152aa',
+    '0.5.0': 'e77b6bbdf8c90c0efc1e6c0dab0797193eb4e6fd',
+}
 
 
 def has_commit(commit):

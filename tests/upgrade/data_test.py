@@ -153,6 +153,9 @@ class DataTest(TestCase):
         alarm = {'action': 'ACTIVATE', 'memberID': learner, 'alarm': 'NOSPACE'}
         member.call('maintenance/alarm', alarm)
         member.call('cluster/member/remove', {'ID': learner})
+        # In 0.4.0, the removal has ended the alarm. Later releases keep it, as etcd does.
+        for kept in member.call('maintenance/alarm', {'action': 'GET'}).get('alarms', []):
+            member.call('maintenance/alarm', kept | {'action': 'DEACTIVATE'})
         last = cluster.save(member, {'after the removal': 'v'})
         member.kill()
         self.assertEqual(cluster.restored_state('--at', 'latest'), last, STATE_DIFFERS)
