@@ -13,6 +13,7 @@ import signal
 from tests.harness import TestCase, binary, check_output, encode, main, run, wait_until
 from tests.harness.backups import BackupCluster, now, state
 from tests.harness.member_state import describe, disarm, write_history
+from tests.harness.releases import RELEASES
 
 OLD = pathlib.Path(os.environ['MAINSTAY_OLD_BIN']).resolve()
 # This value is large enough to be compressed in the WAL, the value log and on peer links.
@@ -34,11 +35,6 @@ def switch(member, binaries, how=signal.SIGKILL):
 def commit_of(binaries):
     """Returns the commit from which the server in the directory `binaries` was built."""
     return re.search(r'Git SHA: (\S+)', check_output(binaries / 'mainstay', '--version'))[1]
-
-
-def format_of(member):
-    """Returns the number of the format of the member's data directory."""
-    return int((member.dir / 'member/member.id').read_text().split()[1])
 
 
 def old_ctl(member, *arguments):
@@ -99,13 +95,13 @@ class DataTest(TestCase):
     def test_the_old_release_does_an_upgraded_directory_no_harm(self):
         (member,) = self.cluster(1).members
         switch(member, OLD)
-        old_format = format_of(member)
         switch(member, new())
         member.put({'after the upgrade': LARGE})
         expected = member.contents()
         member.kill()
         member.binary = OLD / 'mainstay'
-        if old_format < format_of(member):
+        # The changelog promises that 0.4.0 refuses the directory. 0.5.0 has the current format.
+        if RELEASES['0.4.0'].startswith(commit_of(OLD)):
             self.assertIn('start the newer version that wrote it', member.startup_error())
         else:
             member.start()
