@@ -8,6 +8,7 @@ import json
 import re
 import shutil
 import subprocess
+import unittest
 
 from tests.harness import TIMEOUT_S, binary, main, wait_until
 from tests.integration.backup.undelete_test import ENVIRONMENT, UndeleteTestCase, encrypted
@@ -219,7 +220,11 @@ class UndoTest(UndeleteTestCase):
         self.assertEqual(self.values()[PASSWORD], before)
         self.assertEqual(self.written_order(PASSWORD, DATABASE), [DATABASE, PASSWORD])
 
-    def test_a_killed_run_is_finished_from_its_saved_values(self):
+    def kill_an_undo(self):
+        """Kills an undo in the pause after its first write, which it has recorded by then.
+
+        Returns the revision of the accident, the arguments of the undo, and its progress file.
+        """
         self.create_database()
         deleted = self.request(DATABASE, PASSWORD)
         arguments = 'revert', f'--entry={deleted}', '--yes'
@@ -227,14 +232,34 @@ class UndoTest(UndeleteTestCase):
             *arguments, '--settle=1h', f'--scratch-dir={self.backup_cluster.scratch}'
         )
         wait_until(lambda: PASSWORD in self.values())
-        # The command is killed in its pause, after it has marked the write as done. An earlier kill
-        # meets a known fault: see "If the run is interrupted" in docs/backups/undo.md.
         (plan,) = self.saved_plans()
         wait_until(lambda: (plan / 'progress').read_bytes().startswith((b'+', b'-+')))
         command.process.kill()
         command.process.wait()
         self.assertNotIn(DATABASE, self.values())
-        self.assertEqual(self.entries()[0]['first_revision'], deleted + 1)
+        return deleted, arguments, plan / 'progress'
+
+    def finish_an_undo_without_its_record(self):
+        """Finishes an undo that was killed between its first write and the record of that write.
+
+        Returns the revision of that write, and the output of the second run.
+        """
+        deleted, arguments, progress = self.kill_an_undo()
+        progress.write_bytes(b'--')  # Both objects are pending, and no revision is recorded.
+        return deleted + 1, self.run_ctl(*arguments)
+
+    def test_history_lists_a_write_that_a_killed_run_has_not_recorded(self):
+        first, _ = self.finish_an_undo_without_its_record()
+        self.assertIn(DATABASE, self.values())
+        self.assertIn(first, [entry['first_revision'] for entry in self.entries()])
+
+    @unittest.expectedFailure  # See "Known faults" in docs/changelog.md.
+    def test_the_printed_command_takes_back_a_write_that_a_killed_run_has_not_recorded(self):
+        first, output = self.finish_an_undo_without_its_record()
+        self.assertIn(f'--entry {first}-', output)
+
+    def test_a_killed_run_is_finished_from_its_saved_values(self):
+        deleted, arguments, _ = self.kill_an_undo()
         self.compact()
         output = self.run_ctl(*arguments, '--from=file:///missing')
         self.assertIn('from the saved plan', output)
