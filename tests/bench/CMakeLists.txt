@@ -5,7 +5,7 @@ find_package(OpenSSL REQUIRED)
 add_executable(load load/load.cc load/streams.cc load/unary.cc load/watchers.cc grpc_client.cc)
 add_executable(kubeload
   kubeload/main.cc kubeload/meta.cc kubeload/mix.cc kubeload/objects.cc kubeload/pod_template.cc kubeload/random.cc
-  kubeload/store_client.cc grpc_client.cc)
+  kubeload/store_client.cc kubeload/watch_caches.cc grpc_client.cc)
 # The load generators share the CPUs with the server, so they should use as little CPU time as possible.
 pkg_check_modules(JEMALLOC IMPORTED_TARGET jemalloc)
 foreach(generator load kubeload)

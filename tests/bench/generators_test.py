@@ -6,6 +6,7 @@ about speed.
 
 import json
 import pathlib
+import re
 import struct
 import sys
 import tempfile
@@ -55,9 +56,10 @@ def run_generator(server, **flags):
         return json.loads(generator.communicate('')[0].splitlines()[-1])
 
 
-def check_every_event_arrives(bench, binary):
+def check_every_event_arrives(bench, binary, waits_for_watches=False, **flags):
     with bench.start(binary, members=3) as server:
-        result = run_generator(server, nodes=1000, pods=50, history=2, seconds=1)
+        result = run_generator(server, nodes=1000, pods=50, history=2, seconds=1, **flags)
+    assert bool(result['progress_requests']) == waits_for_watches, f'with {flags}: {result}'
     assert result['lost'] == 0, f'requests or events were lost: {result}'
     assert result['compactions'] == 1, f'there was not exactly one compaction: {result}'
     assert result['reads'] > 0, f'there was no read: {result}'
@@ -83,20 +85,27 @@ def check_a_wrong_compare_result_is_reported(bench, binary):
     assert result['lost'] > 0, f'no loss was counted: {result}'
 
 
-def check_an_enduring_load_verifies_the_store(bench, binary):
+def check_an_enduring_load_verifies_the_store(bench, binary, **flags):
     for unexpected in {}, {'/registry/pods/stray': 'pod'}:
         with bench.start(binary) as server:
             server.leader.put(unexpected)
-            result = run_generator(server, nodes=1000, pods=20, history=2, seconds=0.4, endure=0.05)
+            result = run_generator(
+                server, nodes=1000, pods=20, history=2, seconds=0.4, endure=0.05, **flags
+            )
         assert result['wrong'] == len(unexpected), f'the stray keys are {unexpected}: {result}'
         assert bool(result['lost']) == bool(unexpected), f'only a stray key is a loss: {result}'
 
 
-def check_a_list_is_read_in_pieces_and_pages(bench, binary):
+def check_a_list_is_read_in_pieces_and_pages(bench, binary, method, **flags):
     # A page has 10,000 keys, and is much larger than one piece.
     pods = 10_500
     with bench.start(binary, tls=True) as server:
-        result = run_generator(server, nodes=1, pods=pods, value_scale=0.05, seconds=0, endure=1)
+        result = run_generator(
+            server, nodes=1, pods=pods, value_scale=0.05, seconds=0, endure=1, **flags
+        )
+        metrics = server.get(server.leader, '/metrics')
+    calls = re.findall(r'grpc_server_started_total\{grpc_method="(Range\w*)".* [1-9]', metrics)
+    assert calls == [method], f'the lists used {calls}'
     assert result['lost'] == 0, f'the list differs from the writes: {result}'
     assert result['listed'] > pods, f'the list is incomplete: {result}'
     prefixes = [each['prefix'] for each in result['lists']]
@@ -128,10 +137,18 @@ def main():
     with tempfile.TemporaryDirectory() as directory, Bench(directory, binaries) as bench:
         check_values_are_repeatable_and_have_the_stated_sizes(bench.dir)
         check_every_event_arrives(bench, binaries / 'mainstay')
+        check_every_event_arrives(
+            bench, binaries / 'mainstay', waits_for_watches=True, kubernetes=38
+        )
+        check_every_event_arrives(bench, binaries / 'mainstay', kubernetes=38, encrypted=1)
         check_a_wrong_compare_result_is_reported(bench, binaries / 'mainstay')
         check_a_refused_certificate_is_reported(bench, binaries / 'mainstay')
         check_an_enduring_load_verifies_the_store(bench, binaries / 'mainstay')
-        check_a_list_is_read_in_pieces_and_pages(bench, binaries / 'mainstay')
+        check_an_enduring_load_verifies_the_store(bench, binaries / 'mainstay', kubernetes=38)
+        check_a_list_is_read_in_pieces_and_pages(bench, binaries / 'mainstay', 'Range')
+        check_a_list_is_read_in_pieces_and_pages(
+            bench, binaries / 'mainstay', 'RangeStream', kubernetes=38
+        )
         check_reads_return_the_pods(bench, binaries / 'mainstay')
 
 

@@ -22,6 +22,9 @@ using namespace std::chrono_literals;
 constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --nodes=500 --pods=1000  the size of the cluster
   --api-servers=2          the number of API servers
+  --kubernetes=34          their minor version, from 34 to 38. From 37, they list with RangeStream.
+                           With 38, they watch without prev_kv, and unless --encrypted=1, a read or a
+                           conflict learns only the store's revision, and then waits for the watch.
   --churn=0                the pods that are replaced each second; 0 selects one for 500 nodes
   --events=0               the Events that exist at the start
   --event-ttl=3660         the seconds after which an Event expires
@@ -81,6 +84,7 @@ std::optional<Options> ParseOptions(int argc, char** argv) {
   const FlagTable flags = {{"nodes", &o.mix.nodes},
                            {"pods", &o.mix.pods},
                            {"api-servers", &o.mix.api_servers},
+                           {"kubernetes", &o.mix.kubernetes},
                            {"churn", &o.mix.churn},
                            {"events", &o.mix.events},
                            {"event-ttl", &o.mix.event_ttl},
@@ -108,8 +112,8 @@ std::optional<Options> ParseOptions(int argc, char** argv) {
                            {"dump", &o.dump}};
   const bool valid = ParseFlags(argc, argv, flags) && o.mix.nodes > 0 && o.mix.pods > 0 &&
                      o.mix.api_servers > 0 && o.mix.rate_scale > 0 && o.compact_every >= 0 &&
-                     !o.ports.empty() && o.updaters <= o.mix.pods &&
-                     (o.updates == 0 || o.history + o.seconds == 0);
+                     !o.ports.empty() && o.updaters <= o.mix.pods && o.mix.kubernetes >= 34 &&
+                     o.mix.kubernetes <= 38 && (o.updates == 0 || o.history + o.seconds == 0);
   return valid ? std::optional(o) : std::nullopt;
 }
 
@@ -208,13 +212,13 @@ class Run {
     }
     return fmt::format(R"({{"seconds": {}, "lost": {}, "failed": {}, "wrong": {}, {}, {}, {}, {}, )"
                        R"("retries": {}, "error": {:?}, "unfinished": {}, "compactions": {}, )"
-                       R"("listed": {}, "lists": [{}]}})",
+                       R"("progress_requests": {}, "listed": {}, "lists": [{}]}})",
                        SecondsAt(Clock::now()), lost, results.failed, results.wrong,
                        LatencyFields("write", results.writes), LatencyFields("read", results.reads),
                        LatencyFields("event", results.events),
                        LatencyFields("delay", results.delays), results.retries, results.error,
-                       store_.in_flight(), results.compactions, results.listed,
-                       fmt::join(lists, ", "));
+                       store_.in_flight(), results.compactions, results.progress_requests,
+                       results.listed, fmt::join(lists, ", "));
   }
 
   // Prints the results since the previous report. Sometimes also compacts to the revision that the

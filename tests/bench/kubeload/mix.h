@@ -52,6 +52,7 @@ struct MixOptions {
   size_t pod_bytes = 0;     // The size of every pod. 0 selects sizes from 4 to 30 KB.
   bool encrypted = false;   // Makes values incompressible, as encryption at rest does.
   bool compressed = false;  // Makes values resemble the base64 of compressed data.
+  int kubernetes = 34;      // The minor version of the API servers, which decides their habits.
   uint64_t seed = 1;
   int api_servers = 2;
   double churn = 0;  // The pods that are replaced each second. 0 selects Kubernetes' own objective.

@@ -17,6 +17,12 @@ constexpr int64_t kListPageKeys = 10'000;
 constexpr auto kRetryPause = std::chrono::milliseconds(100);
 
 constexpr std::string_view kCompact = "/etcdserverpb.KV/Compact";
+constexpr std::string_view kRangeStream = "/etcdserverpb.KV/RangeStream";
+
+// Returns the number of the etcd client through which an API server reaches a resource.
+int EtcdClientOf(int api_server, int resource) {
+  return api_server * kClientsPerApiServer + resource;
+}
 
 // Returns whether a fault can explain the gRPC status. NotFound means that a lease has expired.
 bool IsTransient(int status) {
@@ -42,12 +48,12 @@ Proto ChangeOperation(const Request& request, int64_t lease) {
 Proto GuardedWrite(const Request& request,
                    int64_t expected_revision,
                    int64_t lease,
-                   bool repeated) {
+                   bool reads_on_conflict) {
   Proto txn = GuardedTxn(request.key, expected_revision, ChangeOperation(request, lease));
   for (const Request& companion : request.companions) {
     txn.Message(field::txn::kSuccess, ChangeOperation(companion, lease));
   }
-  if (expected_revision != 0 || repeated) {
+  if (reads_on_conflict) {
     txn.Message(field::txn::kFailure, GetOperation(request.key));
   }
   return txn;
@@ -62,6 +68,9 @@ StoreClient::StoreClient(const std::vector<int>& ports,
     : members_(static_cast<int>(ports.size())),
       api_servers_(mix.api_servers),
       endures_(endures),
+      streams_lists_(mix.kubernetes >= 37),
+      watches_prev_kv_(mix.kubernetes < 38),
+      reads_from_cache_(mix.kubernetes >= 38 && !mix.encrypted),
       client_(ports[0], tls, 0),
       turns_(static_cast<size_t>(api_servers_) * kClientsPerApiServer) {
   for (size_t i = 0; i < turns_.size(); ++i) {
@@ -87,11 +96,23 @@ void StoreClient::Poll(Clock::duration timeout) {
     retries_.front().second();
     retries_.pop_front();
   }
-  client_.RunOnce(timeout);
+  client_.RunOnce(std::min(timeout, caches_.RunTimers()));
+}
+
+bool StoreClient::ReadsFromCache(Resource resource) const {
+  return reads_from_cache_ && IsWatched(resource);
+}
+
+void StoreClient::AwaitCache(const Request& request, int64_t revision, std::function<void()> then) {
+  if (ReadsFromCache(request.resource) && watches_ > 0) {
+    caches_.Await(EtcdClientOf(request.api_server, request.resource), revision, std::move(then));
+  } else {
+    then();
+  }
 }
 
 int StoreClient::ConnectionOf(int api_server, int resource, int member) const {
-  return (api_server * kClientsPerApiServer + resource) * members_ + member % members_;
+  return EtcdClientOf(api_server, resource) * members_ + member % members_;
 }
 
 Call& StoreClient::Invoke(int api_server,
@@ -104,7 +125,7 @@ Call& StoreClient::Invoke(int api_server,
   if (endures_ && !retry) {
     retry = [=, this] { Invoke(api_server, resource, method, message, on_response, on_failure); };
   }
-  int& turn = turns_[static_cast<size_t>(api_server * kClientsPerApiServer + resource)];
+  int& turn = turns_[static_cast<size_t>(EtcdClientOf(api_server, resource))];
   turn = (turn + 1) % members_;
   ++in_flight_;
   Call& call = client_.Start(ConnectionOf(api_server, resource, turn), method, message.bytes());
@@ -140,10 +161,7 @@ void StoreClient::Grant(int api_server,
 void StoreClient::Send(Request request, Clock::time_point due) {
   results_.delays.Record(Microseconds(Clock::now() - due));
   if (request.type == Request::kGet) {
-    Invoke(
-        request.api_server, request.resource, kRange,
-        Proto().Text(field::range::kKey, request.key).Int(field::range::kLimit, 1),
-        [this, due](std::string_view) { results_.reads.Record(Microseconds(Clock::now() - due)); });
+    Get(request, due);
     return;
   }
   Key& key = keys_[request.key];
@@ -151,6 +169,21 @@ void StoreClient::Send(Request request, Clock::time_point due) {
   if (key.writes.size() == 1) {
     Begin(key);
   }
+}
+
+void StoreClient::Get(const Request& request, Clock::time_point due) {
+  std::string key = request.key;
+  if (ReadsFromCache(request.resource)) {
+    // The prefix without its slash is no object's key, so the response has only the revision.
+    key = Prefix(request.resource);
+    key.pop_back();
+  }
+  Invoke(request.api_server, request.resource, kRange,
+         Proto().Text(field::range::kKey, key).Int(field::range::kLimit, 1),
+         [this, request, due](std::string_view response) {
+           AwaitCache(request, HeaderRevision(response),
+                      [this, due] { results_.reads.Record(Microseconds(Clock::now() - due)); });
+         });
 }
 
 // Gets the lease that the key's first write needs, if any, and then commits the write.
@@ -187,9 +220,11 @@ void StoreClient::Commit(Key& key) {
   Write& write = key.writes.front();
   Request& request = write.request;
   request.stale = request.stale && key.revision != 0;
+  const bool reads_on_conflict =
+      write.repeated || (key.revision != 0 && !ReadsFromCache(request.resource));
   Invoke(
       request.api_server, request.resource, kTxn,
-      GuardedWrite(request, key.revision - (request.stale ? 1 : 0), write.lease, write.repeated),
+      GuardedWrite(request, key.revision - (request.stale ? 1 : 0), write.lease, reads_on_conflict),
       [this, &key](std::string_view response) { OnCommit(key, response); },
       [this, &key] { Finish(key); },
       [this, &key] {
@@ -216,7 +251,7 @@ void StoreClient::OnCommit(Key& key, std::string_view response) {
   if (!succeeded && (request.stale || expired)) {
     key.revision = request.stale ? key.revision : 0;
     request.stale = false;
-    Commit(key);
+    AwaitCache(request, revision, [this, &key] { Commit(key); });
     return;
   }
   if (!succeeded || request.stale) {
@@ -227,7 +262,8 @@ void StoreClient::OnCommit(Key& key, std::string_view response) {
   revision_ = std::max(revision_, revision);
   results_.writes.Record(Microseconds(Clock::now() - write.due));
   if (watches_ > 0 && IsWatched(request.resource)) {
-    Match(revision, {request.value.size(), key.revision}, write.due);
+    Match(request.key, revision, {request.value.size(), watches_prev_kv_ ? key.revision : 0},
+          write.due);
   }
   key.revision = deleted ? 0 : revision;
   Finish(key);
@@ -290,9 +326,14 @@ void StoreClient::ListPage(const Listing& listing, const std::string& from, int6
       }
     }
   };
-  Call& call = Invoke(listing.api_server, listing.resource, kRange, page, on_piece, nullptr,
+  // Each message of a RangeStream holds one piece in its only field.
+  const OnResponse on_chunk = [on_piece](std::string_view chunk) {
+    on_piece(Find(chunk, 1).bytes());
+  };
+  Call& call = Invoke(listing.api_server, listing.resource, streams_lists_ ? kRangeStream : kRange,
+                      page, streams_lists_ ? on_chunk : on_piece, nullptr,
                       [=, this] { ListPage(listing, from, revision); });
-  call.in_pieces = true;
+  call.in_pieces = !streams_lists_;
   call.on_done = [this, listing, seen, account = std::move(call.on_done)](Call& ended) {
     account(ended);
     if (ended.grpc_status == 0 && seen->more) {
@@ -344,11 +385,16 @@ void StoreClient::OpenWatch(int api_server, int resource) {
                                  : "/registry/resource" + std::to_string(resource) + "/";
   Proto create = PrefixRange(prefix);
   // The further fields are start_revision, progress_notify and prev_kv.
-  create.Int(3, revision_ == 0 ? 0 : revision_ + 1).Int(4, 1).Int(6, 1);
-  Call& call = client_.OpenStream(ConnectionOf(api_server, resource, api_server + resource), kWatch,
-                                  Proto().Message(1, create).bytes());
+  create.Int(3, revision_ == 0 ? 0 : revision_ + 1).Int(4, 1).Int(6, watches_prev_kv_ ? 1 : 0);
+  const int connection = ConnectionOf(api_server, resource, api_server + resource);
+  Call& call = client_.OpenStream(connection, kWatch, Proto().Message(1, create).bytes());
+  const int cache = EtcdClientOf(api_server, resource);
+  caches_.Add(cache, revision_, [this, connection, &call] {
+    ++results_.progress_requests;
+    client_.Send(connection, call, Proto().Message(3, Proto()).bytes());
+  });
   // The watch must not get any further event at or below the revision `reached`.
-  call.on_message = [this, reached = revision_](std::string_view response) mutable {
+  call.on_message = [this, cache, reached = revision_](std::string_view response) mutable {
     bool is_progress = true;
     for (WireReader reader(response); reader.Next();) {
       if (reader.field() == field::watch_response::kCanceled) {
@@ -362,6 +408,7 @@ void StoreClient::OpenWatch(int api_server, int resource) {
       }
     }
     reached = is_progress ? std::max(reached, HeaderRevision(response)) : reached;
+    caches_.Advance(cache, reached);
   };
 }
 
@@ -374,15 +421,20 @@ void StoreClient::OnEvent(std::string_view event, int64_t* watch_revision) {
     return;
   }
   *watch_revision = revision;
-  Match(revision,
+  Match(Find(key_value, field::key_value::kKey).bytes(), revision,
         {Find(key_value, field::key_value::kValue).bytes().size(),
          ModRevision(Find(event, field::event::kPrevKv).bytes())},
         std::nullopt);
 }
 
-void StoreClient::Match(int64_t revision, Change change, std::optional<Clock::time_point> due) {
-  // A repeated delete cannot learn its own revision, so it goes by the revision that it deleted.
-  const int64_t id = endures_ && change.first == 0 ? -change.second : revision;
+void StoreClient::Match(std::string_view key,
+                        int64_t revision,
+                        Change change,
+                        std::optional<Clock::time_point> due) {
+  // A repeated delete cannot learn its own revision, so it goes by a negative hash of its key.
+  const int64_t id = endures_ && change.first == 0
+                         ? -static_cast<int64_t>(std::hash<std::string_view>()(key) >> 1)
+                         : revision;
   Delivery& delivery = deliveries_.try_emplace(id, Delivery{change}).first->second;
   if (delivery.change != change) {
     Fail(results_.wrong,

@@ -13,6 +13,7 @@
 
 #include "tests/bench/grpc_client.h"
 #include "tests/bench/kubeload/mix.h"
+#include "tests/bench/kubeload/watch_caches.h"
 #include "tests/bench/latency.h"
 
 namespace mainstay::bench {
@@ -31,6 +32,7 @@ struct Results {
   uint64_t wrong = 0;    // The number of wrong compare results and wrong events.
   uint64_t retries = 0;  // The number of requests that were repeated after an error.
   uint64_t compactions = 0;
+  uint64_t progress_requests = 0;
   uint64_t listed = 0;  // The number of keys that lists have returned.
   std::vector<FinishedList> lists;
   std::string error;  // The message of the first error that led to a retry.
@@ -72,7 +74,7 @@ class StoreClient {
   // Returns whether the current results include an error or a wrong response.
   bool has_failed() const { return results_.failed + results_.wrong > 0; }
   // Returns the number of unfinished requests.
-  int64_t in_flight() const { return in_flight_ + std::ssize(retries_); }
+  int64_t in_flight() const { return in_flight_ + std::ssize(retries_) + caches_.waiting(); }
   // Returns the number of revisions whose write or events have not all been seen.
   size_t undelivered() const { return deliveries_.size(); }
   int64_t revision() const { return revision_; }
@@ -89,6 +91,7 @@ class StoreClient {
     std::list<Write> writes;  // The first one is in flight.
   };
   // What a write and its events must agree on: the size of the value and the previous revision.
+  // That revision is 0 if the watches do not ask for prev_kv.
   using Change = std::pair<size_t, int64_t>;
   // One revision on its way to the watchers. Events can arrive before the write's response.
   struct Delivery {
@@ -110,6 +113,11 @@ class StoreClient {
   };
   using OnResponse = std::function<void(std::string_view)>;
 
+  // Returns whether API servers take the resource's objects from their watches, not from the store.
+  bool ReadsFromCache(Resource resource) const;
+  // Calls `then` once the watch of the request's API server and resource has reached `revision`.
+  void AwaitCache(const Request& request, int64_t revision, std::function<void()> then);
+  void Get(const Request& request, Clock::time_point due);
   int ConnectionOf(int api_server, int resource, int member) const;
   // Calls `on_response` with the response, or `on_failure`, which may be null, after an error.
   // If the error is one to endure, calls `retry` a little later instead. By default, that sends the
@@ -130,14 +138,21 @@ class StoreClient {
   void OpenWatch(int api_server, int resource);
   void OnEvent(std::string_view event, int64_t* watch_revision);
   // Records a write, which has a `due` time, or one of its events, which has none.
-  void Match(int64_t revision, Change change, std::optional<Clock::time_point> due);
+  void Match(std::string_view key,
+             int64_t revision,
+             Change change,
+             std::optional<Clock::time_point> due);
   // Increments `counter`, and prints `reason` if this is the first failure.
   void Fail(uint64_t& counter, const std::string& reason);
 
   const int members_;
   const int api_servers_;
   const bool endures_;
+  const bool streams_lists_;     // Kubernetes' feature gate EtcdRangeStream.
+  const bool watches_prev_kv_;   // The opposite of WatchFromStorageWithoutPrevKV.
+  const bool reads_from_cache_;  // ConsistentGetFromCache.
   Client client_;
+  WatchCaches caches_;      // Numbered like the etcd clients.
   std::vector<int> turns_;  // For each etcd client, the member that got its last request.
   std::map<int, SharedLease> event_leases_;  // By API server.
   std::unordered_map<std::string, Key> keys_;
