@@ -10,6 +10,7 @@
 #include "api/etcd/encode.h"
 #include "api/etcd/read_txn.h"
 #include "api/etcd/txn_response.h"
+#include "api/rpc/client_table.h"
 #include "api/rpc/handler_util.h"
 #include "api/rpc/service_builder.h"
 #include "base/common/fault_injection.h"
@@ -190,6 +191,10 @@ void RespondToWriteTxn(const CallPtr& call, member::Reply&& reply) {
   const ResponseHeader header = MakeHeader(*call, reply);
   const auto result =
       std::make_shared<mvcc::TxnResult>(std::get<mvcc::TxnResult>(std::move(reply.body)));
+  // After a conflict, the Kubernetes API server takes the object from its watch, at this revision.
+  if (!result->succeeded && result->responses.empty()) {
+    ServerOf(*call).hub().OnRevisionRead(call->client().id(), header.revision);
+  }
   if (!HasDeferred(*result)) {
     return SendTxnResponse(call, header, *result, Error::kTimeout);
   }

@@ -7,6 +7,7 @@
 #include "api/etcd/encode.h"
 #include "api/etcd/kv.h"
 #include "api/etcd/response_streamer.h"
+#include "api/rpc/client_table.h"
 #include "api/rpc/handler_util.h"
 #include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
@@ -180,6 +181,10 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
   if (call->memory().HasCapacity(Source::kMemory)) {
     if (std::optional<mvcc::RangeResult> found = view.TryPointRead(range);
         found && (!scarce || found->kvs.empty() || found->kvs[0].size() <= kFirstChunkBytes)) {
+      // The Kubernetes API server learns the current revision from a read of a missing key.
+      if (found->count == 0 && range.limit == 1 && !range.serializable) {
+        ServerOf(*call).hub().OnRevisionRead(call->client().id(), found->revision);
+      }
       return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));
     }
   }

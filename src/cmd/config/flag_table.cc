@@ -717,9 +717,9 @@ const FlagRow kFeatureFlags[] = {
              "10m, and the minimum is 100ms."},
     {.name = "watch-follow-up-notifications",
      .value = Into(&member::Options::watch_follow_ups),
-     .help = "After a progress request, report new revisions to the watch stream for 120ms. This "
-             "speeds up consistent reads in Kubernetes. With false, only the request gets a "
-             "response, as in etcd."},
+     .help = "After a progress request, report new revisions to the watch stream when its client "
+             "may be waiting for them. This speeds up consistent reads in Kubernetes. With false, "
+             "only the request gets a response, as in etcd."},
     {.name = "downgrade-check-time",
      .value = Discard<Config::Ns>(std::chrono::seconds(5)),
      .no_effect = "versions are checked at a fixed interval"},

@@ -226,6 +226,12 @@ bool Hub::Progress(StreamId stream) {
   return impl_->inbox(stream).TryPush(message::Progress{stream.number});
 }
 
+void Hub::OnRevisionRead(uint64_t owner, int64_t revision) {
+  for (const std::unique_ptr<Shard>& shard : impl_->shards) {
+    shard->OnRevisionRead(owner, revision);
+  }
+}
+
 void Hub::CloseStream(StreamId stream) {
   impl_->inbox(stream).Push(message::Close{stream.number});
 }

@@ -22,9 +22,9 @@
 //             I6 With a response that has events, a watcher has all its events up to the revision
 //                in the header. The fragments of a response count as one response.
 // Threads     The methods from Publish() to Reset() run on the apply thread.
-//             OpenStream(), Create(), Cancel(), Progress(), CloseStream() and OnDrained()
-//             are thread-safe. The requests that one thread makes for a stream are handled in
-//             order. Shards run on the "watch-N" threads, unless a test or the simulator runs them
+//             The methods for the RPC layer, from OpenStream() to Inspect(), are thread-safe. The
+//             requests that one thread makes for a stream are handled in order.
+//             Shards run on the "watch-N" threads, unless a test or the simulator runs them
 //             through shard_task(). History is read on the WorkPool if there is one.
 // Ownership   Everything that Params refers to must outlive the hub, and `history` must also
 //             outlive the pool. A shard shares ownership of a sink until the stream is closed.
@@ -108,7 +108,8 @@ struct StreamOptions {
   // several messages, each with whole events. As in etcd, the value is --max-request-bytes + 512
   // KiB.
   size_t fragment_bytes = (1536 << 10) + (512 << 10);
-  uint64_t owner = 0;  // Any number that identifies the stream's client. Hub::Inspect() reports it.
+  // Any number that identifies the stream's connection, for Hub::Inspect() and OnRevisionRead().
+  uint64_t owner = 0;
 };
 
 // The state of one watcher, as Hub::Inspect() reports it.
@@ -283,6 +284,10 @@ class Hub {
   // revision that all watchers of the stream have reached. A stream without watchers gets no
   // notification. Returns false if too many requests are already queued.
   [[nodiscard]] bool Progress(StreamId stream);
+  // Reports a revision read: a response that tells `owner` nothing but the current `revision`. The
+  // Kubernetes API server then waits for its watch to get there. The owner's stream that last
+  // requested progress gets a follow-up notification, unless it already knows that revision.
+  void OnRevisionRead(uint64_t owner, int64_t revision);
   // Closes the stream and removes its watchers. This works even if the request queue is full.
   // Closing is asynchronous, so the hub may still call the stream's StreamSink after this method
   // returns.

@@ -1,5 +1,6 @@
 // A Shard serves a subset of the watch streams on one thread. This file handles requests and sends
-// responses. New events are in shard_deliver.cc, and past events in shard_catch_up.cc.
+// responses. New events are in shard_deliver.cc, past events in shard_catch_up.cc, and progress
+// notifications in shard_progress.cc.
 #include "store/watch/shard.h"
 
 #include <algorithm>
@@ -16,6 +17,8 @@ namespace {
 // of waking this thread. An API server has fewer than 100 watchers, plus one per custom resource.
 constexpr size_t kInlineEventsMax = 4;
 constexpr size_t kInlineWatchersMax = 1024;
+// An event loop may likewise follow up this many revision reads itself.
+constexpr size_t kInlineReadsMax = 8;
 constexpr size_t kStreamBytesMin = 64 << 10;
 // With its bookkeeping, a small queued message takes about this many times its size.
 constexpr size_t kSmallMessageFactor = 4;
@@ -121,6 +124,7 @@ bool Shard::RunOnce() {
   new_events_.store(0);
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
+  const absl::btree_set<uint64_t> readers = revision_reads_.Take();
   // Process new events after popping the requests, but before handling them. A client may have read
   // revision R before it sent its watch request. This order ensures that R has been processed by
   // then, so the response never reports a revision older than R.
@@ -134,6 +138,7 @@ bool Shard::RunOnce() {
   did |= EndStalled();
   did |= CatchUp();
   ReleaseHistory();
+  did |= FollowUpReads(readers);
   did |= RespondToProgressRequests();
   did |= SendFollowUps();
   light_.store(index_.size() <= kInlineWatchersMax && catch_up_.empty() && blocked_streams_ == 0);
@@ -146,12 +151,19 @@ bool Shard::MayRunInline() const {
   if (MS_FAILPOINT_ENABLED(beforeSendWatchResponse)) {
     return false;
   }
-  return light_.load() && new_events_.load() <= kInlineEventsMax && inbox_->empty();
+  return light_.load() && new_events_.load() <= kInlineEventsMax && inbox_->empty() &&
+         revision_reads_.size() <= kInlineReadsMax;
 }
 
 void Shard::OnPublished(size_t events) {
   new_events_ += events;
   inbox_->Wake();
+}
+
+void Shard::OnRevisionRead(uint64_t owner, int64_t revision) {
+  if (revision_reads_.Add(owner, revision)) {
+    inbox_->Wake();
+  }
 }
 
 MonoTime Shard::NextWake() const {
@@ -397,6 +409,7 @@ void Shard::HandleClose(uint64_t number) {
   ticks_.erase({stream->next_tick, number});
   progress_wanted_.erase(number);
   follow_up_until_.erase(number);
+  revision_reads_.Unsubscribe(stream->options.owner, number);
   blocked_streams_ -= stream->credit.full() ? 1 : 0;
   --p_.stats->streams;
   --open_streams_;

@@ -25,6 +25,7 @@
 #include "store/watch/hub.h"
 #include "store/watch/key_index.h"
 #include "store/watch/response.h"
+#include "store/watch/revision_reads.h"
 #include "store/watch/stream_credit.h"
 #include "store/watch/wanted_keys.h"
 #include "store/watch/watcher.h"
@@ -177,6 +178,11 @@ struct Stream {
   // The revision that was last reported for the whole stream, either in the response to a progress
   // request or in follow-up notifications.
   int64_t progress_revision = 0;
+  // When the client last read a new revision on this stream's connection (Hub::OnRevisionRead()).
+  std::optional<MonoTime> revision_read_at;
+  // Grows when the client requests progress long after such a read, and shrinks when it does so at
+  // once. While it is positive, the client seems to send some of its reads to other members.
+  std::chrono::nanoseconds unexplained_wait{};
   // Client requests that arrived while the stream's send buffer was full. They wait until the
   // buffer has space again, because their responses would make the buffer grow further.
   std::deque<ShardMessage> deferred;
@@ -214,6 +220,8 @@ class Shard : public Task {
   bool MayRunInline() const override;
   // Reports that `events` more events are in the EventLog, and wakes this thread. Thread-safe.
   void OnPublished(size_t events);
+  // Implements Hub::OnRevisionRead(). Thread-safe.
+  void OnRevisionRead(uint64_t owner, int64_t revision);
   // Implements Hub::OnAccessChanged(). Thread-safe.
   void OnAccessChanged();
   // Aborts the process if the state of any stream or watcher is inconsistent.
@@ -359,16 +367,21 @@ class Shard : public Task {
   // Ends a stream whose watcher cannot complete the revision that it has begun to send.
   void AbortParts(Stream& stream);
 
-  // ---- Progress notifications (shard_catch_up.cc)
+  // ---- Progress notifications (shard_progress.cc)
   // Returns the revision that a progress notification on `stream` may report now. All of the
   // stream's events up to that revision have already been sent. Returns nullopt if the notification
   // must wait.
   std::optional<int64_t> ProgressRevision(const Stream& stream) const;
   void PostProgress(Stream& stream, int64_t watch_id, int64_t revision);
   bool RespondToProgressRequests();
-  // Starts or extends the period in which the stream gets follow-up notifications. These are
-  // progress notifications that report new revisions for a short time after a progress request.
-  void StartFollowUps(const Stream& stream);
+  // Arranges for the follow-up notifications of a stream whose progress request has just been
+  // answered. These are progress notifications that the client has not requested.
+  void PlanFollowUps(Stream& stream);
+  // Sends follow-up notifications to the streams whose clients have read a new revision. Returns
+  // true if there were any.
+  bool FollowUpReads(const absl::btree_set<uint64_t>& streams);
+  // Starts or extends the period in which the stream takes part in the rounds of SendFollowUps().
+  void JoinRounds(const Stream& stream);
   bool FollowUpsPending() const { return !follow_up_until_.empty() && followed_up_ < seen_; }
   // Sends one round of follow-up notifications, if any are pending and the rate limit allows it.
   // Returns true if any work was done.
@@ -449,8 +462,9 @@ class Shard : public Task {
   // The streams whose clients are waiting for the response to a progress request. Each element is a
   // Stream::number.
   std::set<uint64_t> progress_wanted_;
-  // The time until which a stream gets follow-up notifications, keyed by Stream::number. An expired
-  // entry is removed by the next round, so it needs no timer.
+  RevisionReads revision_reads_;
+  // The time until which a stream takes part in the rounds of follow-up notifications, keyed by
+  // Stream::number. An expired entry is removed by the next round, so it needs no timer.
   absl::btree_map<uint64_t, MonoTime> follow_up_until_;
   // The revision that all of those streams had been told about at the end of the last round.
   int64_t followed_up_ = 0;

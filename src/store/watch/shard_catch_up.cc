@@ -1,4 +1,4 @@
-// The parts of Shard that catch up unsynced watchers and send progress notifications.
+// The part of Shard that catches up unsynced watchers.
 //
 // A watcher's cursor is the next revision that it needs. Each catch-up step picks one unsynced
 // watcher and reads a range of revisions (a "chunk") starting at its cursor. The chunk comes from
@@ -22,20 +22,6 @@ constexpr size_t kGroupMax = 1024;
 // For up to this many watchers, DeliverTo() matches events by comparing each event with each
 // watcher's key range. For more watchers, building a temporary KeyIndex is cheaper.
 constexpr size_t kPlainMatchMax = 8;
-// While a stream has more than this many unsynced watchers, the response to its progress request is
-// postponed. Computing the response visits each unsynced watcher, so the limit bounds that cost.
-constexpr size_t kProgressScanMax = 64;
-// How long a stream gets follow-up notifications after a progress request. The Kubernetes API server
-// sends at most one request every 100 ms, and the follow-ups must last until it may send the next.
-constexpr std::chrono::nanoseconds kFollowUpPeriod = std::chrono::milliseconds(120);
-// The pause after a round of follow-up notifications is kFollowUpPausePerWatcher for each watcher
-// that the round visited, but at least kFollowUpPauseMin. This limits the rate for one watcher, and
-// also for all watchers together.
-constexpr std::chrono::nanoseconds kFollowUpPauseMin = std::chrono::milliseconds(2);
-constexpr std::chrono::nanoseconds kFollowUpPausePerWatcher = std::chrono::microseconds(500);
-// A stream with more watchers gets no follow-up notifications. It would make the pause so long that
-// the follow-ups of all other streams became useless.
-constexpr size_t kFollowUpWatchersMax = 128;
 constexpr auto kRetry = std::chrono::milliseconds(10);
 constexpr auto kRetryUnreadable = std::chrono::milliseconds(500);
 constexpr auto kRetryOverByteLimit = std::chrono::milliseconds(100);
@@ -359,136 +345,6 @@ void Shard::ReleaseHistory() {
                                 now_ - retained_.front().since >= kRetentionMax)) {
     retained_.pop_front();
   }
-}
-
-// ---- Progress notifications
-
-std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
-  if (stream.credit.blocked() || stream.unsynced.size() > kProgressScanMax) {
-    return std::nullopt;
-  }
-  int64_t covered = seen_;
-  for (const int64_t id : stream.unsynced) {
-    covered = std::min(covered, stream.watchers.at(id)->cursor - 1);
-  }
-  MS_PLANT(kProgressAhead, covered = seen_);
-  if (!stream.future_starts.empty() && *stream.future_starts.rbegin() > covered) {
-    return std::nullopt;
-  }
-  // Every watcher on the stream has received its events up to revision `covered`. Report `covered`
-  // only if both conditions hold:
-  // - It is at least the revision that was current when the client asked for progress.
-  // - It is at least the highest revision already sent. Otherwise a client that resumes from
-  //   `covered` would receive events twice.
-  const bool enough = covered >= stream.progress_from && covered >= stream.sent_revision;
-  return enough ? std::optional(covered) : std::nullopt;
-}
-
-void Shard::PostProgress(Stream& stream, int64_t watch_id, int64_t revision) {
-  // A progress notification promises that the client has all events up to `revision`, and none
-  // after it. So `revision` must lie between the last revision sent and the newest processed
-  // revision, `seen_` (invariant I4 in hub.h).
-  MS_CHECK(stream.sent_revision <= revision && revision <= seen_);
-  stream.sent_revision = revision;
-  PostHead(stream, {.header = MakeHeader(revision), .watch_id = watch_id});
-}
-
-bool Shard::RespondToProgressRequests() {
-  bool did = false;
-  for (auto at = progress_wanted_.begin(); at != progress_wanted_.end();) {
-    Stream& stream = *Find(*at);
-    MS_FAILPOINT(beforeProgressIfSync);
-    const bool unwatched = stream.stopped || stream.live_watchers == 0;
-    const std::optional<int64_t> revision = ProgressRevision(stream);
-    if (!unwatched && !revision.has_value()) {
-      ++at;
-      continue;
-    }
-    at = progress_wanted_.erase(at);
-    did = true;
-    if (!unwatched) {
-      PostProgress(stream, -1, *revision);
-      stream.progress_revision = *revision;
-      StartFollowUps(stream);
-    }
-  }
-  return did;
-}
-
-void Shard::StartFollowUps(const Stream& stream) {
-  const auto notifies = [](const auto& entry) { return entry.second->progress_notify; };
-  if (p_.options.follow_ups && stream.watchers.size() <= kFollowUpWatchersMax &&
-      std::any_of(stream.watchers.begin(), stream.watchers.end(), notifies)) {
-    follow_up_until_[stream.number] = now_ + kFollowUpPeriod;
-    followed_up_ = std::min(followed_up_, stream.progress_revision);
-  }
-}
-
-bool Shard::SendFollowUps() {
-  if (!FollowUpsPending() || now_ < next_follow_up_) {
-    return false;
-  }
-  followed_up_ = seen_;
-  int64_t visited = 0;
-  for (auto at = follow_up_until_.begin(); at != follow_up_until_.end();) {
-    Stream& stream = *Find(at->first);
-    if (now_ > at->second || stream.live_watchers == 0 ||
-        stream.watchers.size() > kFollowUpWatchersMax) {
-      at = follow_up_until_.erase(at);
-      continue;
-    }
-    ++at;
-    if (stream.progress_revision < seen_) {
-      FollowUp(stream);
-      visited += static_cast<int64_t>(stream.watchers.size());
-      // If the stream is blocked or catching up, it is still behind, and the next round retries.
-      followed_up_ = std::min(followed_up_, stream.progress_revision);
-    }
-  }
-  if (visited > 0) {
-    next_follow_up_ = now_ + std::max(kFollowUpPauseMin, visited * kFollowUpPausePerWatcher);
-  }
-  return true;
-}
-
-// A follow-up carries the watcher's ID, like a periodic notification. With the ID -1, a client could
-// mistake it for the response to a later request, which must report a later revision.
-void Shard::FollowUp(Stream& stream) {
-  const std::optional<int64_t> revision = ProgressRevision(stream);
-  if (!revision.has_value() || *revision <= stream.progress_revision) {
-    return;
-  }
-  stream.progress_revision = *revision;
-  for (const auto& [id, watcher] : stream.watchers) {
-    if (watcher->progress_notify && watcher->state != Watcher::State::kCompacted &&
-        watcher->last_event_revision < *revision) {
-      PostProgress(stream, id, *revision);
-    }
-  }
-}
-
-bool Shard::RunTimers() {
-  const MonoTime now = now_;
-  bool did = false;
-  while (!ticks_.empty() && ticks_.begin()->first <= now) {
-    did = true;
-    Stream& stream = *Find(ticks_.begin()->second);
-    ticks_.erase(ticks_.begin());
-    stream.next_tick =
-        std::max(stream.next_tick + stream.tick_interval, now + stream.tick_interval / 2);
-    ticks_.emplace(stream.next_tick, stream.number);
-    for (const auto& [id, watcher] : stream.watchers) {
-      if (!watcher->progress_notify || watcher->state != Watcher::State::kSynced) {
-        continue;
-      }
-      if (!watcher->sent_since_tick && !stream.credit.blocked() &&
-          watcher->start_revision <= seen_) {
-        PostProgress(stream, id, seen_);
-      }
-      watcher->sent_since_tick = false;
-    }
-  }
-  return did;
 }
 
 }  // namespace mainstay::watch

@@ -175,6 +175,13 @@ class WatchStream {
     create->set_start_revision(start);
     ASSERT_TRUE(stream_->Write(request));
   }
+  // Sends a request to create a watch on `key` that sets progress_notify.
+  void CreateNotifying(const std::string& key) {
+    pb::WatchRequest request;
+    request.mutable_create_request()->set_key(key);
+    request.mutable_create_request()->set_progress_notify(true);
+    ASSERT_TRUE(stream_->Write(request));
+  }
   // Sends a request to cancel the watch `id`.
   void Cancel(int64_t id) {
     pb::WatchRequest request;

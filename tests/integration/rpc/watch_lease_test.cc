@@ -1,5 +1,7 @@
 // Tests the Watch and Lease services, using gRPC C++ stubs and an in-process member.
 // tests/go/conformance checks the edge cases.
+#include <chrono>
+
 #include "tests/integration/rpc/client.h"
 
 namespace mainstay::testing {
@@ -54,6 +56,35 @@ TEST_F(WatchTest, IdleWatchRespondsToProgressRequests) {
     EXPECT_EQ(progress.watch_id(), -1);
     EXPECT_EQ(progress.events_size(), 0);
     EXPECT_GE(progress.header().revision(), 3);
+  }
+}
+
+TEST_F(WatchTest, KubernetesRevisionReadsAreFollowedUp) {
+  WatchStream stream(*watch_);
+  stream.CreateNotifying("/registry/pods/");
+  EXPECT_TRUE(stream.Next().created());
+  stream.Progress();
+  EXPECT_EQ(stream.Next().watch_id(), -1);
+  const auto rounds_end = std::chrono::steady_clock::now() + std::chrono::milliseconds(120);
+
+  pb::RangeRequest get;
+  get.set_key("/registry/pods");
+  get.set_limit(1);
+  pb::TxnRequest conflict;
+  pb::Compare* compare = conflict.add_compare();
+  compare->set_key("other");
+  compare->set_target(pb::Compare::MOD);
+  compare->set_mod_revision(1);
+  conflict.add_success()->mutable_request_put()->set_key("other");
+  // The rounds report every write, so only the last pass shows that the reads cause notifications.
+  for (bool is_last = false; !is_last && !HasFailure();) {
+    is_last = std::chrono::steady_clock::now() > rounds_end;
+    int64_t revision = Put("other", "1").header().revision();
+    ASSERT_EQ(Range(get, nullptr), kOkOutcome);
+    EXPECT_EQ(stream.Next().header().revision(), revision);
+    revision = Put("other", "2").header().revision();
+    ASSERT_EQ(Txn(conflict, nullptr), kOkOutcome);
+    EXPECT_EQ(stream.Next().header().revision(), revision);
   }
 }
 

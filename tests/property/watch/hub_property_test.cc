@@ -15,6 +15,8 @@
 namespace mainstay::watch {
 namespace {
 
+constexpr uint64_t kOwners = 3;  // So few that some streams share a connection.
+
 struct ModelWatch {
   CreateRequest request;
   KeyRange range;
@@ -87,7 +89,8 @@ KeyRange RangeOf(const CreateRequest& request) {
 
 void HubProperty::OpenClient() {
   auto client = std::make_unique<Client>();
-  client->stream = &Open({.fragment_bytes = 200 + rng_->Below(2000)});
+  client->stream =
+      &Open({.fragment_bytes = 200 + rng_->Below(2000), .owner = rng_->Below(kOwners)});
   client->stream->slow = true;  // The client reads responses only when the test calls Read().
   clients_.push_back(std::move(client));
 }
@@ -202,7 +205,10 @@ void HubProperty::Step() {
       RandomCancel(client);
       break;
     case 6:
-      Progress(*client.stream);
+      if (rng_->Below(2) == 0) {
+        Progress(*client.stream);
+      }
+      hub_->OnRevisionRead(rng_->Below(kOwners), store_.revision());
       break;
     case 7:
       if (rng_->Below(4) == 0) {

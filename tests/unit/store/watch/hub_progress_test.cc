@@ -196,8 +196,8 @@ TEST_F(HubProgressTest, AWatchCanceledByCompactionDoesNotMuteTheStream) {
 class HubFollowUpTest : public HubProgressTest {
  protected:
   // Opens a stream with `watchers` watchers of "k" that set progress_notify, and requests progress.
-  TestStream& OpenAndRequest(int watchers = 1) {
-    TestStream& s = Open();
+  TestStream& OpenAndRequest(int watchers = 1, uint64_t owner = 0) {
+    TestStream& s = Open({.owner = owner});
     for (int i = 0; i < watchers; ++i) {
       CreateOk(s, {.key = "k", .progress_notify = true, .prev_kv = true});
     }
@@ -336,6 +336,146 @@ TEST_F(HubFollowUpTest, WaitsWhileTheClientDoesNotRead) {
   Drain(s);
   RunAfter(UntilWake());
   ExpectFollowUp(s);
+}
+
+// Tests the notifications that follow a client's read of the current revision.
+class HubRevisionReadTest : public HubFollowUpTest {
+ protected:
+  // Like OpenAndRequest(), but also waits until the stream takes no part in the rounds.
+  TestStream& OpenCache(uint64_t owner, int watchers = 1) {
+    TestStream& s = OpenAndRequest(watchers, owner);
+    Advance(milliseconds(121));
+    return s;
+  }
+  void Read(uint64_t owner) {
+    hub_->OnRevisionRead(owner, store_.revision());
+    Run();
+  }
+  // Lets owner 1 read a new revision, and request progress on `s` after `delay`. Returns true if
+  // the next write is then reported without a read.
+  bool RequestStartsRounds(TestStream& s, milliseconds delay) {
+    PutAfter(milliseconds(121), "other");
+    Read(1);
+    ExpectFollowUp(s);
+    Advance(delay);
+    Request(s);
+    PutAfter(milliseconds(10), "other");
+    if (Quiet(s)) {
+      return false;
+    }
+    ExpectFollowUp(s);
+    return true;
+  }
+};
+
+TEST_F(HubRevisionReadTest, NotifiesOnlyTheReaderAndHasNoSharedLimit) {
+  for (uint64_t owner = 0; owner < 100; ++owner) {
+    OpenCache(owner);
+  }
+  for (uint64_t read = 0; read < 300; ++read) {
+    PutAfter(milliseconds(0), "other");
+    Read(read % 100);
+    ExpectFollowUp(*streams_[read % 100]);
+  }
+  for (const auto& s : streams_) {
+    EXPECT_TRUE(Quiet(*s));
+  }
+}
+
+TEST_F(HubRevisionReadTest, AKnownRevisionCausesNoWork) {
+  TestStream& s = OpenCache(1);
+  for (int i = 0; i < 2; ++i) {
+    hub_->OnRevisionRead(1, store_.revision());
+    EXPECT_FALSE(hub_->shard_task(0).RunOnce());
+    PutAfter(milliseconds(0), "other");
+    Read(1);
+    ExpectFollowUp(s);
+    Run();
+  }
+}
+
+TEST_F(HubRevisionReadTest, AnEventMakesTheNotificationUnnecessary) {
+  TestStream& s = OpenCache(1);
+  Put("k");
+  Read(1);
+  EXPECT_EQ(Next(s).events_size(), 1);
+  EXPECT_TRUE(Quiet(s));
+}
+
+TEST_F(HubRevisionReadTest, ReadsThatWaitTogetherShareOneNotification) {
+  TestStream& s = OpenCache(1);
+  for (int i = 0; i < 50; ++i) {
+    Put("other");
+    hub_->OnRevisionRead(1, store_.revision());
+  }
+  Run();
+  ExpectFollowUp(s);
+  EXPECT_TRUE(Quiet(s));
+}
+
+TEST_F(HubRevisionReadTest, NeedsAnEarlierRequestAndFewWatchers) {
+  TestStream& never_asks = Open({.owner = 1});
+  CreateOk(never_asks, {.key = "k", .progress_notify = true});
+  TestStream& crowded = OpenCache(2, 5);
+  Put("other");
+  Read(1);
+  Read(2);
+  EXPECT_TRUE(Quiet(never_asks));
+  EXPECT_TRUE(Quiet(crowded));
+}
+
+TEST_F(HubRevisionReadTest, CanBeTurnedOff) {
+  Start({.follow_ups = false});
+  TestStream& s = OpenCache(1);
+  Put("other");
+  Read(1);
+  EXPECT_TRUE(Quiet(s));
+}
+
+TEST_F(HubRevisionReadTest, NotifiesOnlyTheOwnersStreamThatAskedLast) {
+  TestStream& first = OpenCache(1);
+  TestStream& second = OpenCache(1);
+  TestStream& last = OpenCache(1);
+  hub_->CloseStream(first.id);
+  PutAfter(milliseconds(0), "other");
+  Read(1);
+  ExpectFollowUp(last);
+  EXPECT_TRUE(Quiet(second));
+
+  Put("other");
+  hub_->OnRevisionRead(1, store_.revision());
+  hub_->CloseStream(last.id);
+  Run();
+  EXPECT_TRUE(Quiet(last));
+  EXPECT_TRUE(Quiet(second));
+}
+
+TEST_F(HubRevisionReadTest, ABlockedStreamIsNotifiedOnceItsClientReads) {
+  Start({.stream_bytes_max = 1000});
+  TestStream& s = OpenCache(1);
+  s.slow = true;
+  Put("k", std::string(2000, 'v'));
+  PutAfter(milliseconds(2), "other");
+  Read(1);
+  EXPECT_EQ(Next(s).events_size(), 1);
+  EXPECT_TRUE(Quiet(s));
+  Drain(s);
+  RunAfter(UntilWake());
+  ExpectFollowUp(s);
+}
+
+TEST_F(HubRevisionReadTest, RoundsRunOnlyWhileReadsSeemToGoToOtherMembers) {
+  TestStream& s = OpenCache(1);
+  EXPECT_FALSE(RequestStartsRounds(s, milliseconds(1)));
+  EXPECT_TRUE(RequestStartsRounds(s, milliseconds(5)));
+  EXPECT_FALSE(RequestStartsRounds(s, milliseconds(1))) << "a small delay is soon forgotten";
+
+  EXPECT_TRUE(RequestStartsRounds(s, minutes(1)));
+  int requests = 1;
+  while (requests < 1000 && RequestStartsRounds(s, milliseconds(0))) {
+    ++requests;
+  }
+  EXPECT_EQ(requests, 40) << "120 ms at most are remembered, and each request pays off 3 ms";
 }
 
 TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
