@@ -1,5 +1,7 @@
 """Runs `mainstayctl console`, and drives a headless Chromium through the DevTools Protocol."""
 
+import contextlib
+import http.client
 import itertools
 import json
 import os
@@ -75,6 +77,32 @@ class Console:
         wait_until(lambda: self._links()[-1] != self.link, self.process.log)
         self.link = self._links()[-1]
         return self.link
+
+
+def request(console, method, path, secret=None, body=None, **headers):
+    """Sends one request. Returns the response, with its body in the attribute `text`."""
+    if secret is not None:
+        headers['Authorization'] = f'Bearer {secret}'
+    with contextlib.closing(
+        http.client.HTTPConnection('127.0.0.1', console.port, timeout=TIMEOUT_S)
+    ) as connection:
+        connection.request(method, path, body, headers)
+        response = connection.getresponse()
+        response.text = response.read().decode(errors='replace')
+        return response
+
+
+def exchange(console, token, **headers):
+    return request(console, 'POST', '/session', token, **headers)
+
+
+def open_session(console):
+    """Uses the newest link, and returns the secret of the session."""
+    return json.loads(exchange(console, console.token).text)['secret']
+
+
+def call(console, secret, method='ClusterStatus', body='{}', **headers):
+    return request(console, 'POST', f'/api/{method}', secret, body, **headers)
 
 
 class Browser:

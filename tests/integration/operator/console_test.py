@@ -2,15 +2,22 @@
 tests the page.
 """
 
-import contextlib
-import http.client
 import json
 import re
 import socket
 
 from tests.harness import ROOT, TIMEOUT_S, FastTestCase, encode, main, run, wait_until
 from tests.harness.backups import BackupCluster
-from tests.harness.console import Console, put_object, put_objects, stored_object
+from tests.harness.console import (
+    Console,
+    call,
+    exchange,
+    open_session,
+    put_object,
+    put_objects,
+    request,
+    stored_object,
+)
 
 READ_ONLY_METHODS = {
     'ClusterStatus',
@@ -24,32 +31,6 @@ READ_ONLY_METHODS = {
     'Locks',
     'LeaseHolders',
 }
-
-
-def request(console, method, path, secret=None, body=None, **headers):
-    """Sends one request. Returns the response, with its body in the attribute `text`."""
-    if secret is not None:
-        headers['Authorization'] = f'Bearer {secret}'
-    with contextlib.closing(
-        http.client.HTTPConnection('127.0.0.1', console.port, timeout=TIMEOUT_S)
-    ) as connection:
-        connection.request(method, path, body, headers)
-        response = connection.getresponse()
-        response.text = response.read().decode(errors='replace')
-        return response
-
-
-def exchange(console, token, **headers):
-    return request(console, 'POST', '/session', token, **headers)
-
-
-def open_session(console):
-    """Uses the newest link, and returns the secret of the session."""
-    return json.loads(exchange(console, console.token).text)['secret']
-
-
-def call(console, secret, method='ClusterStatus', body='{}', **headers):
-    return request(console, 'POST', f'/api/{method}', secret, body, **headers)
 
 
 def changes(console, **fields):
