@@ -16,6 +16,10 @@ foreach(generator load kubeload)
   endif()
 endforeach()
 
+# The scorecard measures the client library with this program.
+add_executable(library_load library_load.cc)
+target_link_libraries(library_load PRIVATE ms_client)
+
 # The year run starts its members with high counters, and moves their wall clock.
 add_executable(aged_member year/aged_member.cc)
 target_link_libraries(aged_member PRIVATE ms_datadir)

@@ -5,23 +5,30 @@ speed. The parts that need root or a kube-apiserver run only in `tools/dev suite
 """
 
 import argparse
+import contextlib
 import json
 import pathlib
+import statistics
 import tarfile
 import tempfile
 from xml.etree import ElementTree
 
 from tests import harness
 from tests.bench.scale import pages as scale_pages
-from tests.bench.scorecard import chart, headlines, pages
+from tests.bench.scorecard import chart, growth, headlines, interfaces, pages
 from tests.bench.scorecard.__main__ import PACKAGED, PARTS, build_of, measure_part, unpack_server
-from tests.bench.scorecard.figures import ETCD, KILLED, OURS, Row
+from tests.bench.scorecard.figures import ETCD, KILLED, OURS, Row, rows_of
+from tests.bench.scorecard.meter import Meter
 from tests.bench.scorecard.sync_delay import SyncDelay
 from tests.bench.servers import Bench, Server
 
 
 def words_of(image):
     return ' '.join(' '.join(ElementTree.fromstring(image).itertext()).split())
+
+
+def block_of(page, name):
+    return page.split(f'scorecard: {name} ')[1].split('<!-- end')[0]
 
 
 class ScorecardTest(harness.TestCase):
@@ -68,6 +75,77 @@ class ScorecardTest(harness.TestCase):
         part = self.measure(trials, [OURS], runs=1)
         self.assertEqual(part['failures'], [])
         self.assertIn('A member joins', part['loads'])
+
+    def test_every_interface_is_timed(self):
+        def start_of_small(candidate):
+            with contextlib.closing(small(candidate)) as rows:
+                yield next(rows)
+
+        # Both inputs have the same rows, so the test runs them only once.
+        small, large = PARTS['interfaces']
+        part = self.measure([start_of_small, large], [OURS], runs=1)
+        self.assertEqual(part['failures'], [])
+        self.assertEqual(
+            {load.split(': ')[0] for load in part['loads']},
+            {'gRPC', 'JSON gateway', 'HTTP', 'gRPC proxy', 'TCP proxy'}
+            | {'mainstayctl', 'mainstayutl', 'Client library'},
+        )
+        self.assertEqual(len(part['loads']['gRPC: get']), 2)
+        self.assertGreater(statistics.median(row.median(OURS) for row in rows_of(part)), 0)
+
+    def test_every_feature_that_etcd_lacks_is_timed(self):
+        part = self.measure(PARTS['growth'], [OURS], runs=1)
+        self.assertEqual(part['failures'], [])
+        self.assertEqual(list(part['loads']), list(growth.FEATURES))
+        self.assertGreater(statistics.median(row.median(OURS) for row in rows_of(part)), 0)
+
+    def test_a_tool_that_does_not_do_its_work_fails_its_row(self):
+        meter = Meter()
+        self.assertEqual(meter.run('echo', 'key', 'key', shows=b'key', count=2), b'key key\n')
+        self.assertGreater(meter.seconds(), 0)
+        with self.assertRaisesRegex(AssertionError, 'is not in'):
+            meter.run('echo', 'key', shows=b'key', count=2)
+        with self.assertRaisesRegex(AssertionError, 'exited with status 1'):
+            meter.run('false')
+        with self.assertRaisesRegex(AssertionError, 'another 1 times'):
+            meter.run_until('echo', 'key', shows=b'key', count=2)
+
+    def test_the_page_shows_only_the_interfaces_above_half_of_etcds_time(self):
+        ours = {'fast': 1, 'half': 5, 'slow': 6, 'lost': 20, 'fastest': 0.1}
+
+        def trial(candidate):
+            for load, value in ours.items():
+                yield load, {'ms': value if candidate.name == OURS else 10}
+            if candidate.name == ETCD:
+                yield 'unfinished', {'ms': 10}
+
+        part = self.measure([trial], [OURS, ETCD], runs=1)
+        self.assertEqual(
+            [row.load for row in interfaces.above_goal(rows_of(part))],
+            ['unfinished', 'lost', 'slow'],
+        )
+        page = pages.render({'interfaces': part})[pages.PAGE]
+        self.assertRegex(
+            block_of(page, 'interfaces'),
+            r"(?s)median of 5 rows, Mainstay needs 0.50 .*half of etcd's: 2\. "
+            r"Rows above etcd's: 1\. .*lack a run: 1\.",
+        )
+        self.assertNotRegex(block_of(page, 'interfaces'), r'\| (fast|half)')
+        self.assertIn('behind in 1 of the 6 rows', block_of(page, 'losses'))
+
+    def test_a_feature_that_outgrows_its_job_fails(self):
+        for name, large, fails in [
+            ('mainstayctl status', [11, 12, 90], False),
+            ('mainstayctl status', [11, 20, 20], True),
+            ('A drill', [110, 120, 130], False),
+            ('A drill', [200, 200, 200], True),
+            ('A drill', [200, 200], False),  # The run that did not finish has its own failure.
+        ]:
+            figures = {growth.SMALL: {OURS: [10, 10, 10]}, growth.LARGE: {OURS: large}}
+            part = {'runs': 3, 'loads': {name: figures}}
+            failed = [why.split(' takes ')[0] for _, why in growth.failures(part)]
+            self.assertEqual(failed, [name] * fails, large)
+            self.assertEqual('unknown' in growth.table(part), len(large) < 3)
 
     def test_only_the_syncs_of_a_slow_member_are_delayed(self):
         with (
@@ -125,7 +203,7 @@ class ScorecardTest(harness.TestCase):
         )
         page, image = pages.render({name: part}).values()
         self.assertIn('**behind**, 1.50 ×', page)
-        self.assertIn(load, page.split('scorecard: losses')[1].split('<!-- end')[0])
+        self.assertIn(load, block_of(page, 'losses'))
         self.assertIn('150%, a loss', words_of(image))
         self.assertIn(f'the {part["build"]} build of {OURS}', words_of(image))
         for name in PARTS:

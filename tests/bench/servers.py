@@ -49,6 +49,10 @@ def version_of(binary):
     return f'commit {lines["Git SHA"]}' if 'Mainstay Version' in lines else lines['etcd Version']
 
 
+def is_mainstay(binary):
+    return version_of(binary).startswith('commit ')
+
+
 def build_of(binary):
     """Returns how the server `binary` was built, as far as the file shows it."""
     content = pathlib.Path(binary).read_bytes()

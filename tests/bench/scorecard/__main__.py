@@ -1,4 +1,4 @@
-"""Measures Mainstay beside etcd in about 35 minutes, and writes the figures of docs/benchmarks.md
+"""Measures Mainstay beside etcd in about 45 minutes, and writes the figures of docs/benchmarks.md
 and the README's chart.
 
 Each measured part replaces that part in the results file. The exit status is 1 if a selected part
@@ -17,11 +17,11 @@ import sys
 import time
 import traceback
 
-from tests.bench.servers import Bench, common_options, machine, say, version_of
+from tests.bench.servers import Bench, common_options, is_mainstay, machine, say, version_of
 from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 
-from . import cluster, floods, pages, reads, slow_disks, writes
+from . import cluster, floods, growth, interfaces, pages, reads, slow_disks, tool_rows, writes
 from .candidate import Candidate
 from .figures import ETCD, KILLED, OURS
 
@@ -36,6 +36,8 @@ PARTS = {
     'idle': [cluster.idle],
     'failover': cluster.FAILOVERS,
     'slow_disks': slow_disks.TRIALS,
+    'interfaces': interfaces.TRIALS,
+    'growth': [growth.trial],
 }
 TRIAL_SECONDS_MAX = 300
 PACKAGED = ROOT / 'build/benchmarks/packaged'  # The unpacked archive.
@@ -108,6 +110,14 @@ def measure_part(trials, bench, servers, options):
     return part
 
 
+def measure_named_part(name, bench, servers, options):
+    if name != 'growth':
+        return measure_part(PARTS[name], bench, servers, options)
+    part = measure_part(PARTS[name], bench, {OURS: servers[OURS]}, options)
+    part['failures'] += growth.failures(part)
+    return part
+
+
 def unpack_server(packages, directory):
     """Replaces `directory` with the content of Mainstay's archive in `packages`.
 
@@ -121,27 +131,40 @@ def unpack_server(packages, directory):
     return directory / 'bin/mainstay'
 
 
+def build_go_program(package, output):
+    """Builds with etcd's release of Go, and optimizes as usual.
+
+    golang.build() turns off inlining, so its binaries would be unfair to measure.
+    """
+    flags = '-buildvcs=false', '-gcflags=all=-dwarf=false', '-ldflags=-s -w', '-o', output
+    prepare(
+        f'building {output.name}',
+        lambda: golang.go(golang.MODULE, 'build', *flags, package, toolchain=golang.ETCD_TOOLCHAIN),
+    )
+
+
 def find_servers(options):
-    """Returns the binaries by name. Builds Mainstay and etcd unless the command line names them."""
+    """Returns the binaries by name. Builds Mainstay and etcd unless the command line names them.
+
+    The tools of each server are in its directory.
+    """
     servers = {OURS: None, ETCD: None}
     servers |= {name: pathlib.Path(path).resolve() for name, path in options.servers}
     if not servers[OURS]:
         run_or_exit(ROOT / 'tools/dev', 'install_dependencies')
         prepare(
             'building the load generators',
-            lambda: build_preset('release', 'programs', 'load', 'kubeload'),
+            lambda: build_preset('release', 'programs', 'load', 'kubeload', 'library_load'),
         )
         package = ROOT / 'tools/package', '--only', 'archive'
         prepare('packaging Mainstay', lambda: run_or_exit(*package, cwd=ROOT))
         servers[OURS] = unpack_server(ROOT / 'build/package', PACKAGED)
     if not servers[ETCD]:
-        # golang.build_etcd() turns off inlining, so its binary would be unfair to measure.
         servers[ETCD] = ROOT / 'build/benchmarks/etcd'
-        build = 'build', '-buildvcs=false', '-o', servers[ETCD], golang.ETCD_COMMANDS['etcd']
-        prepare(
-            'building etcd',
-            lambda: golang.go(golang.MODULE, *build, toolchain=golang.ETCD_TOOLCHAIN),
-        )
+        for name, package in golang.ETCD_COMMANDS.items():
+            build_go_program(package, servers[ETCD].with_name(name))
+    if 'interfaces' in options.only and not all(map(is_mainstay, servers.values())):
+        build_go_program('./library', tool_rows.GO_DRIVER)
     return servers
 
 
@@ -210,7 +233,7 @@ def main():
         path.parent.mkdir(parents=True, exist_ok=True)
         with Bench(options.dir, options.binaries) as bench:
             for name in options.only:
-                measure = functools.partial(measure_part, PARTS[name], bench, servers, options)
+                measure = functools.partial(measure_named_part, name, bench, servers, options)
                 results[name] = prepare(name, measure)
                 results = {name: results[name] for name in PARTS if name in results}
                 pages.save_results(path, results)

@@ -11,7 +11,7 @@ from tests.bench import report
 from tests.bench.scale import pages as scale_pages
 from tests.harness import ROOT
 
-from . import chart, headlines
+from . import chart, growth, headlines, interfaces
 from .figures import BEHIND, ETCD, OURS, rows_of
 
 RESULTS = ROOT / 'tests/bench/results.json'  # The results that the page and the chart show.
@@ -55,7 +55,12 @@ def conditions(results):
     """
     groups = collections.defaultdict(list)
     for name, part in results.items():
-        group = part['build'], part['versions'][ETCD], part['machine'], str(part['runs'])
+        group = (
+            part['build'],
+            part['versions'].get(ETCD, 'none'),
+            part['machine'],
+            str(part['runs']),
+        )
         groups[group].append(name)
 
     rows = [
@@ -64,10 +69,36 @@ def conditions(results):
     return report.table(['Parts', "Mainstay's build", ETCD, 'Machine', 'Runs'], rows)
 
 
-def part_block(part):
-    block = table(rows_of(part))
+def part_table(name, part, others=(ETCD,)):
+    """Returns the table of a part. That of `interfaces` is a summary with the worst rows."""
+    rows = rows_of(part)
+    if name == 'growth':
+        return growth.table(part)
+    if name == 'interfaces':
+        return f'{interfaces.summary(rows)}\n\n{table(interfaces.above_goal(rows), others)}'
+    return table(rows, others)
+
+
+def part_block(name, part):
+    block = part_table(name, part)
     if any(server in (OURS, ETCD) for server, _ in part['failures']):
         block += '\n\n**Some runs of this part failed.** The results file has the reasons.'
+    return block
+
+
+def losses_block(results):
+    """Returns the table of the losses. It only counts those of `interfaces`, which lists them."""
+    losses = {
+        name: [row for row in rows_of(part) if row.verdict() == BEHIND]
+        for name, part in results.items()
+    }
+    further = len(losses.pop('interfaces', []))
+    block = table([row for rows in losses.values() for row in rows])
+    if further:
+        block += (
+            f'\n\n**Mainstay is also behind in {further} of the '
+            f'{len(rows_of(results["interfaces"]))} rows of [every interface](#every-interface).**'
+        )
     return block
 
 
@@ -81,9 +112,9 @@ def render(results):
 
     They show only Mainstay and etcd.
     """
-    blocks = {name: part_block(part) for name, part in results.items()} | {
+    blocks = {name: part_block(name, part) for name, part in results.items()} | {
         'conditions': conditions(results),
-        'losses': table([row for row in rows_of(*results.values()) if row.verdict() == BEHIND]),
+        'losses': losses_block(results),
     }
 
     def fill(marked):
@@ -100,7 +131,7 @@ def terminal_report(results):
     sections, rows_beside = [], collections.defaultdict(list)
     for name, part in results.items():
         others = [server for server in part['versions'] if server != OURS]
-        sections += [f'## {name}', table(rows_of(part), others)]
+        sections += [f'## {name}', part_table(name, part, others)]
         for other in others:
             rows_beside[other] += rows_of(part)
     for other, rows in rows_beside.items():
