@@ -71,7 +71,7 @@ class GatewaySocket : public net::Pollable {
   // Copies the available bytes from `source` to this socket. Returns false if either connection has
   // ended.
   bool CopyFrom(GatewaySocket& source, net::Loop& loop) {
-    static thread_local net::ScratchBytes<net::kReadChunk> chunk;
+    static thread_local std::vector<char> chunk(net::kReadChunk);
     for (int i = 0; i < kStepsPerWakeup; ++i) {
       size_t got = 0;
       net::IoResult result = io_.Write(out_);

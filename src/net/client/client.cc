@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 #include "fmt/format.h"
 
@@ -358,7 +359,7 @@ void Exchange::Connection::OnFlush() {
 }
 
 void Exchange::Connection::Read() {
-  static thread_local ScratchBytes<kReadChunk> buffer;
+  static thread_local std::vector<char> buffer(kReadChunk);
   for (size_t total = 0; phase_ == Phase::kOpen;) {
     if (total >= kResponseBytesPerWakeup) {
       return WantFlush();  // Yield to other connections. OnFlush() resumes reading.

@@ -9,6 +9,7 @@
 #include <array>
 #include <cerrno>
 #include <optional>
+#include <vector>
 
 namespace mainstay::net {
 namespace {
@@ -117,7 +118,7 @@ IoResult SocketIo::Write(OutQueue& out) {
       // Combine small buffers so that they are sent as one TLS record. If the write would block,
       // OpenSSL requires a retry with the same bytes. The retry gets the same bytes, because Peek()
       // leaves them in `out`.
-      static thread_local ScratchBytes<kTlsRecord> record;
+      static thread_local std::vector<char> record(kTlsRecord);
       std::string_view front = out.front();
       if (front.size() < record.size() && front.size() < out.size()) {
         front = {record.data(), out.Peek(record.data(), record.size())};

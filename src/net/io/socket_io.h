@@ -8,19 +8,12 @@
 #include <openssl/ssl.h>
 #include <sys/socket.h>
 
-#include <array>
 #include <cstddef>
 #include <cstdint>
 
 #include "net/io/out_queue.h"
 
 namespace mainstay::net {
-
-// A byte array for thread-local scratch buffers. The alignment works around a bug in the mold 1.10
-// linker. With that linker, a binary may fail to start if all of its thread-local variables are
-// byte-aligned.
-template <size_t kBytes>
-struct alignas(64) ScratchBytes : std::array<char, kBytes> {};
 
 // Maximum number of bytes that one read takes from a socket.
 inline constexpr size_t kReadChunk = 64 << 10;

@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "base/common/log.h"
 #include "base/x509/verify.h"
@@ -415,7 +416,8 @@ void Connection::Read() {
 }
 
 void Connection::ReadAvailable() {
-  static thread_local ScratchBytes<kReadChunk> buffer;
+  // A thread-local array would be cleared for every new thread of every program.
+  static thread_local std::vector<char> buffer(kReadChunk);
   size_t total = 0;
   std::chrono::nanoseconds spent{0};
   while (readable_ && !input_ended_ && !closed_ && !closing_ && phase_ != Phase::kAddressCheck) {
