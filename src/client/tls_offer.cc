@@ -11,11 +11,16 @@
 namespace mainstay::client {
 namespace {
 
+// Returns the address of the program or shared library that contains `code`, or null.
+const void* ModuleOf(const void* code) {
+  Dl_info found{};
+  return ::dladdr(code, &found) != 0 ? found.dli_fbase : nullptr;
+}
+
+// Returns false for all code if gRPC is linked statically.
 bool IsInGrpcLibrary(const void* code) {
-  Dl_info found{}, grpc{};
-  return ::dladdr(code, &found) != 0 &&
-         ::dladdr(reinterpret_cast<const void*>(&grpc_init), &grpc) != 0 &&
-         found.dli_fbase == grpc.dli_fbase;
+  const void* const grpc = ModuleOf(reinterpret_cast<const void*>(&grpc_init));
+  return ModuleOf(code) == grpc && ModuleOf(reinterpret_cast<const void*>(&ModuleOf)) != grpc;
 }
 
 // Makes gRPC connections offer the same key exchanges and cipher suites as Go's TLS client.
@@ -49,8 +54,8 @@ extern "C" [[gnu::weak, gnu::visibility("default")]] SSL* SSL_new(SSL_CTX* ctx) 
   return ssl;
 }
 
-// In a static binary, OpenSSL's own SSL_new() overrides the one above. tools/cmake/link_static
-// therefore makes gRPC call this function instead.
+// A statically linked gRPC calls this function instead, because the one above could not recognize
+// it, or is overridden by a static OpenSSL. tools/cmake/archives.py renames the call.
 extern "C" SSL* MainstayNewGrpcConnection(SSL_CTX* ctx) {
   SSL* const ssl = SSL_new(ctx);
   if (ssl != nullptr) {

@@ -1,4 +1,4 @@
-# The compiler flags for all targets, and the functions mainstay_library() and mainstay_test().
+# The compiler flags for all targets, and the functions that define libraries, tools and tests.
 
 # Full debug information slows the build, so only a plain Debug build has it. The others have what
 # stack traces need.
@@ -32,6 +32,7 @@ if(MAINSTAY_TESTS)
   find_package(GTest REQUIRED)
 endif()
 find_package(PkgConfig REQUIRED)
+find_package(Python3 3.11 COMPONENTS Interpreter QUIET)
 
 add_library(mainstay_flags INTERFACE)
 target_include_directories(mainstay_flags INTERFACE ${CMAKE_SOURCE_DIR}/src ${CMAKE_SOURCE_DIR}/include)
@@ -131,6 +132,22 @@ function(mainstay_library name)
   endif()
   add_executable(${name}_link_test ${main})
   target_link_libraries(${name}_link_test PRIVATE $<LINK_LIBRARY:WHOLE_ARCHIVE,${target}>)
+endfunction()
+
+# mainstay_tool(<name> <Mainstay library>)
+#
+# Defines a command-line tool from main.cc and the library. tools/cmake/link_tool links it, except
+# without Python, and in a sanitizer build, which must be able to tell gRPC's code from ours.
+function(mainstay_tool name library)
+  add_executable(${name} main.cc)
+  target_link_libraries(${name} PRIVATE ms_${library} ms_tls_offer)
+  if(Python3_FOUND AND NOT MAINSTAY_SANITIZER)
+    set(script ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/link_tool)
+    add_dependencies(${name} ms_lazy_curl)
+    set_target_properties(${name} PROPERTIES
+      CXX_LINKER_LAUNCHER "${Python3_EXECUTABLE};-B;${script};${CMAKE_OBJCOPY};$<TARGET_FILE:ms_lazy_curl>"
+      LINK_DEPENDS "${script};$<TARGET_FILE:ms_lazy_curl>")
+  endif()
 endfunction()
 
 # mainstay_add_test(<name> COMMAND <word>... [TIMEOUT <seconds>] [EXTENDED] [QUICK <argument>...])

@@ -44,5 +44,4 @@ target_link_libraries(ms_console_files PRIVATE mainstay_flags)
 set_target_properties(ms_console_files PROPERTIES UNITY_BUILD OFF)
 target_link_libraries(ms_ctl PRIVATE ms_console_files)
 
-add_executable(mainstayctl main.cc)
-target_link_libraries(mainstayctl PRIVATE ms_ctl ms_tls_offer)
+mainstay_tool(mainstayctl ctl)

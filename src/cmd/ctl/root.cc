@@ -16,15 +16,17 @@ Command MainstayctlRoot() {
                    "  mainstayctl history --since 5m                 what changed?\n"
                    "  mainstayctl revert deploy/web -n shop --at 5m  undo an edit\n"
                    "  mainstayctl --certs-dir /etc/kubernetes/pki/etcd status    under kubeadm\n",
-               .inherited_flags = GlobalFlags(),
-               .subcommands = {
-                   GetCommand(),        PutCommand(),       DeleteCommand(),     TxnCommand(),
-                   CompactionCommand(), AlarmCommand(),     DefragCommand(),     EndpointCommand(),
-                   MoveLeaderCommand(), WatchCommand(),     VersionCommand(),    LeaseCommand(),
-                   MemberCommand(),     SnapshotCommand(),  LockCommand(),       ElectCommand(),
-                   AuthCommand(),       UserCommand(),      RoleCommand(),       CheckCommand(),
-                   CompletionCommand(), DowngradeCommand(), MakeMirrorCommand(), OptionsCommand(),
-                   HelpCommand()}};
+               .inherited_flags = GlobalFlags()};
+  // A list of the commands themselves would copy each of them, at every start.
+  for (const auto make : {GetCommand,        PutCommand,       DeleteCommand,     TxnCommand,
+                          CompactionCommand, AlarmCommand,     DefragCommand,     EndpointCommand,
+                          MoveLeaderCommand, WatchCommand,     VersionCommand,    LeaseCommand,
+                          MemberCommand,     SnapshotCommand,  LockCommand,       ElectCommand,
+                          AuthCommand,       UserCommand,      RoleCommand,       CheckCommand,
+                          CompletionCommand, DowngradeCommand, MakeMirrorCommand, OptionsCommand,
+                          HelpCommand}) {
+    root.subcommands.push_back(make());
+  }
   const auto add_extension = [&root](Command command) {
     command.extension = true;
     root.subcommands.push_back(std::move(command));

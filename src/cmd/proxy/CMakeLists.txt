@@ -5,5 +5,4 @@ mainstay_library(proxy
 
 # The proxies are a separate binary, so that the server does not link gRPC C++. `mainstay gateway`
 # and `mainstay grpc-proxy` execute this binary.
-add_executable(mainstay-proxy main.cc)
-target_link_libraries(mainstay-proxy PRIVATE ms_proxy ms_tls_offer)
+mainstay_tool(mainstay-proxy proxy)

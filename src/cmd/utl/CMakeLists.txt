@@ -9,5 +9,4 @@ mainstay_library(utl
   DEPS common env kube kube_fields x509 raft backend membership snapshot datadir takeover backup client cli diff session
   LIBS PkgConfig::LIBZIP PkgConfig::LIBZSTD ZLIB::ZLIB)
 
-add_executable(mainstayutl main.cc)
-target_link_libraries(mainstayutl PRIVATE ms_utl ms_tls_offer)
+mainstay_tool(mainstayutl utl)
