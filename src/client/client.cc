@@ -1,7 +1,5 @@
 #include "mainstay/client.h"
 
-#include <grpcpp/generic/generic_stub.h>
-
 #include <utility>
 
 #include "base/common/error_table.h"
@@ -9,6 +7,7 @@
 #include "base/common/status.h"
 #include "client/admin_client.h"
 #include "client/transport.h"
+#include "client/unary_call.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 
 namespace mainstay::client {
@@ -17,22 +16,16 @@ namespace {
 // Whether a call is safe to retry when the server may already have executed it.
 enum class Kind { kRepeatable, kOnce };
 
-// Calls the unary stub method `method` with `request`, with retries, and returns the response.
-template <class Request, class Response, class Stub>
+// Calls the unary method `path` with `request`, with retries, and returns the response.
+template <class Response>
 absl::StatusOr<Response> Run(Transport& transport,
                              Kind kind,
                              const CallOptions& call,
-                             const Request& request,
-                             grpc::Status (Stub::*method)(grpc::ClientContext*,
-                                                          const Request&,
-                                                          Response*)) {
+                             const google::protobuf::MessageLite& request,
+                             const std::string& path) {
   Response response;
-  const absl::Status status = transport.Unary(
-      kind == Kind::kRepeatable, call,
-      [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
-        return (Stub(channel).*method)(&context, request, &response);
-      });
-  MS_RETURN_IF_ERROR(status);
+  MS_RETURN_IF_ERROR(
+      transport.Unary(kind == Kind::kRepeatable, call, UnaryCall{path, request, response}));
   return response;
 }
 
@@ -89,7 +82,8 @@ absl::StatusOr<int64_t> Client::Delete(std::string_view key, std::string_view ra
 }
 
 absl::StatusOr<pb::RangeResponse> Client::Range(const pb::RangeRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::KV::Stub::Range);
+  return Run<pb::RangeResponse>(*transport_, Kind::kRepeatable, call, request,
+                                "/etcdserverpb.KV/Range");
 }
 
 absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& request,
@@ -111,21 +105,23 @@ absl::StatusOr<pb::RangeResponse> Client::RangeStream(const pb::RangeRequest& re
 }
 
 absl::StatusOr<pb::PutResponse> Client::Put(const pb::PutRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Put);
+  return Run<pb::PutResponse>(*transport_, Kind::kOnce, call, request, "/etcdserverpb.KV/Put");
 }
 
 absl::StatusOr<pb::DeleteRangeResponse> Client::DeleteRange(const pb::DeleteRangeRequest& request,
                                                             CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::DeleteRange);
+  return Run<pb::DeleteRangeResponse>(*transport_, Kind::kOnce, call, request,
+                                      "/etcdserverpb.KV/DeleteRange");
 }
 
 absl::StatusOr<pb::TxnResponse> Client::Txn(const pb::TxnRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Txn);
+  return Run<pb::TxnResponse>(*transport_, Kind::kOnce, call, request, "/etcdserverpb.KV/Txn");
 }
 
 absl::StatusOr<pb::CompactionResponse> Client::Compact(const pb::CompactionRequest& request,
                                                        CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::KV::Stub::Compact);
+  return Run<pb::CompactionResponse>(*transport_, Kind::kOnce, call, request,
+                                     "/etcdserverpb.KV/Compact");
 }
 
 std::unique_ptr<Watch> Client::StartWatch(WatchOptions options) {
@@ -138,13 +134,15 @@ absl::StatusOr<pb::LeaseGrantResponse> Client::LeaseGrant(int64_t ttl_s,
   pb::LeaseGrantRequest request;
   request.set_ttl(ttl_s);
   request.set_id(id);
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Lease::Stub::LeaseGrant);
+  return Run<pb::LeaseGrantResponse>(*transport_, Kind::kRepeatable, call, request,
+                                     "/etcdserverpb.Lease/LeaseGrant");
 }
 
 absl::StatusOr<pb::LeaseRevokeResponse> Client::LeaseRevoke(int64_t id, CallOptions call) {
   pb::LeaseRevokeRequest request;
   request.set_id(id);
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Lease::Stub::LeaseRevoke);
+  return Run<pb::LeaseRevokeResponse>(*transport_, Kind::kRepeatable, call, request,
+                                      "/etcdserverpb.Lease/LeaseRevoke");
 }
 
 absl::StatusOr<pb::LeaseTimeToLiveResponse> Client::LeaseTimeToLive(int64_t id,
@@ -153,12 +151,13 @@ absl::StatusOr<pb::LeaseTimeToLiveResponse> Client::LeaseTimeToLive(int64_t id,
   pb::LeaseTimeToLiveRequest request;
   request.set_id(id);
   request.set_keys(keys);
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Lease::Stub::LeaseTimeToLive);
+  return Run<pb::LeaseTimeToLiveResponse>(*transport_, Kind::kRepeatable, call, request,
+                                          "/etcdserverpb.Lease/LeaseTimeToLive");
 }
 
 absl::StatusOr<pb::LeaseLeasesResponse> Client::LeaseList(CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, pb::LeaseLeasesRequest(),
-             &pb::Lease::Stub::LeaseLeases);
+  return Run<pb::LeaseLeasesResponse>(*transport_, Kind::kRepeatable, call,
+                                      pb::LeaseLeasesRequest(), "/etcdserverpb.Lease/LeaseLeases");
 }
 
 absl::StatusOr<pb::LeaseKeepAliveResponse> Client::LeaseKeepAliveOnce(int64_t id,
@@ -192,7 +191,8 @@ std::unique_ptr<LeaseKeeper> Client::KeepAlive(int64_t id) {
 absl::StatusOr<pb::MemberListResponse> Client::MemberList(bool linearizable, CallOptions call) {
   pb::MemberListRequest request;
   request.set_linearizable(linearizable);
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Cluster::Stub::MemberList);
+  return Run<pb::MemberListResponse>(*transport_, Kind::kRepeatable, call, request,
+                                     "/etcdserverpb.Cluster/MemberList");
 }
 
 absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::string>& peer_urls,
@@ -201,13 +201,15 @@ absl::StatusOr<pb::MemberAddResponse> Client::MemberAdd(const std::vector<std::s
   pb::MemberAddRequest request;
   request.mutable_peerurls()->Add(peer_urls.begin(), peer_urls.end());
   request.set_islearner(learner);
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberAdd);
+  return Run<pb::MemberAddResponse>(*transport_, Kind::kOnce, call, request,
+                                    "/etcdserverpb.Cluster/MemberAdd");
 }
 
 absl::StatusOr<pb::MemberRemoveResponse> Client::MemberRemove(uint64_t id, CallOptions call) {
   pb::MemberRemoveRequest request;
   request.set_id(id);
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberRemove);
+  return Run<pb::MemberRemoveResponse>(*transport_, Kind::kOnce, call, request,
+                                       "/etcdserverpb.Cluster/MemberRemove");
 }
 
 absl::StatusOr<pb::MemberUpdateResponse> Client::MemberUpdate(
@@ -215,44 +217,50 @@ absl::StatusOr<pb::MemberUpdateResponse> Client::MemberUpdate(
   pb::MemberUpdateRequest request;
   request.set_id(id);
   request.mutable_peerurls()->Add(peer_urls.begin(), peer_urls.end());
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberUpdate);
+  return Run<pb::MemberUpdateResponse>(*transport_, Kind::kOnce, call, request,
+                                       "/etcdserverpb.Cluster/MemberUpdate");
 }
 
 absl::StatusOr<pb::MemberPromoteResponse> Client::MemberPromote(uint64_t id, CallOptions call) {
   pb::MemberPromoteRequest request;
   request.set_id(id);
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Cluster::Stub::MemberPromote);
+  return Run<pb::MemberPromoteResponse>(*transport_, Kind::kOnce, call, request,
+                                        "/etcdserverpb.Cluster/MemberPromote");
 }
 
 absl::StatusOr<pb::StatusResponse> Client::Status(CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, pb::StatusRequest(),
-             &pb::Maintenance::Stub::Status);
+  return Run<pb::StatusResponse>(*transport_, Kind::kRepeatable, call, pb::StatusRequest(),
+                                 "/etcdserverpb.Maintenance/Status");
 }
 
 absl::StatusOr<pb::AlarmResponse> Client::Alarm(const pb::AlarmRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Maintenance::Stub::Alarm);
+  return Run<pb::AlarmResponse>(*transport_, Kind::kRepeatable, call, request,
+                                "/etcdserverpb.Maintenance/Alarm");
 }
 
 absl::StatusOr<pb::DefragmentResponse> Client::Defragment(CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, pb::DefragmentRequest(),
-             &pb::Maintenance::Stub::Defragment);
+  return Run<pb::DefragmentResponse>(*transport_, Kind::kOnce, call, pb::DefragmentRequest(),
+                                     "/etcdserverpb.Maintenance/Defragment");
 }
 
 absl::StatusOr<pb::HashKVResponse> Client::HashKv(int64_t revision, CallOptions call) {
   pb::HashKVRequest request;
   request.set_revision(revision);
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Maintenance::Stub::HashKV);
+  return Run<pb::HashKVResponse>(*transport_, Kind::kRepeatable, call, request,
+                                 "/etcdserverpb.Maintenance/HashKV");
 }
 
 absl::StatusOr<pb::MoveLeaderResponse> Client::MoveLeader(uint64_t target, CallOptions call) {
   pb::MoveLeaderRequest request;
   request.set_targetid(target);
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Maintenance::Stub::MoveLeader);
+  return Run<pb::MoveLeaderResponse>(*transport_, Kind::kRepeatable, call, request,
+                                     "/etcdserverpb.Maintenance/MoveLeader");
 }
 
 absl::StatusOr<pb::DowngradeResponse> Client::Downgrade(const pb::DowngradeRequest& request,
                                                         CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Maintenance::Stub::Downgrade);
+  return Run<pb::DowngradeResponse>(*transport_, Kind::kOnce, call, request,
+                                    "/etcdserverpb.Maintenance/Downgrade");
 }
 
 absl::StatusOr<SnapshotInfo> Client::Snapshot(
@@ -287,40 +295,44 @@ absl::StatusOr<SnapshotInfo> Client::Snapshot(
 }
 
 absl::StatusOr<pb::AuthEnableResponse> Client::AuthEnable(CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, pb::AuthEnableRequest(), &pb::Auth::Stub::AuthEnable);
+  return Run<pb::AuthEnableResponse>(*transport_, Kind::kOnce, call, pb::AuthEnableRequest(),
+                                     "/etcdserverpb.Auth/AuthEnable");
 }
 
 absl::StatusOr<pb::AuthDisableResponse> Client::AuthDisable(CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, pb::AuthDisableRequest(),
-             &pb::Auth::Stub::AuthDisable);
+  return Run<pb::AuthDisableResponse>(*transport_, Kind::kOnce, call, pb::AuthDisableRequest(),
+                                      "/etcdserverpb.Auth/AuthDisable");
 }
 
 absl::StatusOr<pb::AuthStatusResponse> Client::AuthStatus(CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, pb::AuthStatusRequest(),
-             &pb::Auth::Stub::AuthStatus);
+  return Run<pb::AuthStatusResponse>(*transport_, Kind::kRepeatable, call, pb::AuthStatusRequest(),
+                                     "/etcdserverpb.Auth/AuthStatus");
 }
 
 absl::StatusOr<pb::AuthUserAddResponse> Client::UserAdd(const pb::AuthUserAddRequest& request,
                                                         CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserAdd);
+  return Run<pb::AuthUserAddResponse>(*transport_, Kind::kOnce, call, request,
+                                      "/etcdserverpb.Auth/UserAdd");
 }
 
 absl::StatusOr<pb::AuthUserGetResponse> Client::UserGet(std::string_view name, CallOptions call) {
   pb::AuthUserGetRequest request;
   request.set_name(std::string(name));
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Auth::Stub::UserGet);
+  return Run<pb::AuthUserGetResponse>(*transport_, Kind::kRepeatable, call, request,
+                                      "/etcdserverpb.Auth/UserGet");
 }
 
 absl::StatusOr<pb::AuthUserListResponse> Client::UserList(CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, pb::AuthUserListRequest(),
-             &pb::Auth::Stub::UserList);
+  return Run<pb::AuthUserListResponse>(*transport_, Kind::kRepeatable, call,
+                                       pb::AuthUserListRequest(), "/etcdserverpb.Auth/UserList");
 }
 
 absl::StatusOr<pb::AuthUserDeleteResponse> Client::UserDelete(std::string_view name,
                                                               CallOptions call) {
   pb::AuthUserDeleteRequest request;
   request.set_name(std::string(name));
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserDelete);
+  return Run<pb::AuthUserDeleteResponse>(*transport_, Kind::kOnce, call, request,
+                                         "/etcdserverpb.Auth/UserDelete");
 }
 
 absl::StatusOr<pb::AuthUserChangePasswordResponse> Client::UserChangePassword(
@@ -328,7 +340,8 @@ absl::StatusOr<pb::AuthUserChangePasswordResponse> Client::UserChangePassword(
   pb::AuthUserChangePasswordRequest request;
   request.set_name(std::string(name));
   request.set_password(std::string(password));
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserChangePassword);
+  return Run<pb::AuthUserChangePasswordResponse>(*transport_, Kind::kOnce, call, request,
+                                                 "/etcdserverpb.Auth/UserChangePassword");
 }
 
 absl::StatusOr<pb::AuthUserGrantRoleResponse> Client::UserGrantRole(std::string_view user,
@@ -337,7 +350,8 @@ absl::StatusOr<pb::AuthUserGrantRoleResponse> Client::UserGrantRole(std::string_
   pb::AuthUserGrantRoleRequest request;
   request.set_user(std::string(user));
   request.set_role(std::string(role));
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserGrantRole);
+  return Run<pb::AuthUserGrantRoleResponse>(*transport_, Kind::kOnce, call, request,
+                                            "/etcdserverpb.Auth/UserGrantRole");
 }
 
 absl::StatusOr<pb::AuthUserRevokeRoleResponse> Client::UserRevokeRole(std::string_view user,
@@ -346,41 +360,47 @@ absl::StatusOr<pb::AuthUserRevokeRoleResponse> Client::UserRevokeRole(std::strin
   pb::AuthUserRevokeRoleRequest request;
   request.set_name(std::string(user));
   request.set_role(std::string(role));
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::UserRevokeRole);
+  return Run<pb::AuthUserRevokeRoleResponse>(*transport_, Kind::kOnce, call, request,
+                                             "/etcdserverpb.Auth/UserRevokeRole");
 }
 
 absl::StatusOr<pb::AuthRoleAddResponse> Client::RoleAdd(std::string_view role, CallOptions call) {
   pb::AuthRoleAddRequest request;
   request.set_name(std::string(role));
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleAdd);
+  return Run<pb::AuthRoleAddResponse>(*transport_, Kind::kOnce, call, request,
+                                      "/etcdserverpb.Auth/RoleAdd");
 }
 
 absl::StatusOr<pb::AuthRoleGetResponse> Client::RoleGet(std::string_view role, CallOptions call) {
   pb::AuthRoleGetRequest request;
   request.set_role(std::string(role));
-  return Run(*transport_, Kind::kRepeatable, call, request, &pb::Auth::Stub::RoleGet);
+  return Run<pb::AuthRoleGetResponse>(*transport_, Kind::kRepeatable, call, request,
+                                      "/etcdserverpb.Auth/RoleGet");
 }
 
 absl::StatusOr<pb::AuthRoleListResponse> Client::RoleList(CallOptions call) {
-  return Run(*transport_, Kind::kRepeatable, call, pb::AuthRoleListRequest(),
-             &pb::Auth::Stub::RoleList);
+  return Run<pb::AuthRoleListResponse>(*transport_, Kind::kRepeatable, call,
+                                       pb::AuthRoleListRequest(), "/etcdserverpb.Auth/RoleList");
 }
 
 absl::StatusOr<pb::AuthRoleDeleteResponse> Client::RoleDelete(std::string_view role,
                                                               CallOptions call) {
   pb::AuthRoleDeleteRequest request;
   request.set_role(std::string(role));
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleDelete);
+  return Run<pb::AuthRoleDeleteResponse>(*transport_, Kind::kOnce, call, request,
+                                         "/etcdserverpb.Auth/RoleDelete");
 }
 
 absl::StatusOr<pb::AuthRoleGrantPermissionResponse> Client::RoleGrantPermission(
     const pb::AuthRoleGrantPermissionRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleGrantPermission);
+  return Run<pb::AuthRoleGrantPermissionResponse>(*transport_, Kind::kOnce, call, request,
+                                                  "/etcdserverpb.Auth/RoleGrantPermission");
 }
 
 absl::StatusOr<pb::AuthRoleRevokePermissionResponse> Client::RoleRevokePermission(
     const pb::AuthRoleRevokePermissionRequest& request, CallOptions call) {
-  return Run(*transport_, Kind::kOnce, call, request, &pb::Auth::Stub::RoleRevokePermission);
+  return Run<pb::AuthRoleRevokePermissionResponse>(*transport_, Kind::kOnce, call, request,
+                                                   "/etcdserverpb.Auth/RoleRevokePermission");
 }
 
 Status AdminClient::Call(const google::protobuf::Message& request,
@@ -390,22 +410,7 @@ Status AdminClient::Call(const google::protobuf::Message& request,
   constexpr std::string_view kSuffix = "Request";
   const std::string type(request.GetDescriptor()->name());
   const std::string path = "/mainstay.Admin/" + type.substr(0, type.size() - kSuffix.size());
-  return transport_->Unary(
-      retry == Retry::kYes, call,
-      [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
-        using google::protobuf::MessageLite;
-        grpc::CompletionQueue queue;
-        const auto pending =
-            grpc::TemplatedGenericStub<MessageLite, MessageLite>(channel).PrepareUnaryCall(
-                &context, path, request, &queue);
-        pending->StartCall();
-        grpc::Status status;
-        pending->Finish(response, &status, /*tag=*/&status);
-        void* tag = nullptr;
-        bool ok = false;
-        queue.Next(&tag, &ok);
-        return status;
-      });
+  return transport_->Unary(retry == Retry::kYes, call, UnaryCall{path, request, *response});
 }
 
 }  // namespace mainstay::client

@@ -145,7 +145,8 @@ class Watch::Impl {
     return request;
   }
 
-  void Handle(const etcdserverpb::WatchResponse& response) {
+  // Moves the events out of `response`.
+  void Handle(etcdserverpb::WatchResponse& response) {
     if (response.canceled() || response.compact_revision() != 0) {
       Canceled(response);
       return;
@@ -156,9 +157,9 @@ class Watch::Impl {
       }
       return;
     }
-    for (const mvccpb::Event& event : response.events()) {
+    for (mvccpb::Event& event : *response.mutable_events()) {
       if (event.kv().mod_revision() >= next_revision_ || next_revision_ == 0) {
-        partial_.events.push_back(event);
+        partial_.events.push_back(std::move(event));
       }
     }
     if (response.fragment()) {
