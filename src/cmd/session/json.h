@@ -9,10 +9,14 @@
 
 #include <string>
 
+#include "cmd/session/long_output.h"
+
 namespace mainstay::cmd {
 
 // Returns `message` as a JSON object.
 std::string ToJson(const google::protobuf::Message& message);
+// Appends ToJson(message) to `out`, and returns `out`.
+LongOutput& WriteJson(const google::protobuf::Message& message, LongOutput& out);
 // Like ToJson(), but member and cluster IDs are hexadecimal strings. The `member` commands use this
 // form with --hex.
 std::string ToJsonWithHexIds(const google::protobuf::Message& message);

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
+#include <google/protobuf/io/zero_copy_stream_impl_lite.h>
 #include <google/protobuf/message.h>
 
 #include "base/common/go_text.h"
@@ -30,6 +31,20 @@ std::string Rows(const std::vector<std::vector<std::string>>& rows) {
     out += Join(row, ", ") + "\n";
   }
   return out;
+}
+
+// Appends `message` in protobuf's binary form. Returns false if it exceeds the limit of 2 GiB.
+bool WriteEncoded(const google::protobuf::Message& message, LongOutput& out) {
+  struct Stream : google::protobuf::io::CopyingOutputStream {
+    explicit Stream(LongOutput& to) : output(to) {}
+    bool Write(const void* bytes, int size) override {
+      output << std::string_view(static_cast<const char*>(bytes), static_cast<size_t>(size));
+      return true;
+    }
+    LongOutput& output;
+  } stream(out);
+  google::protobuf::io::CopyingOutputStreamAdaptor adaptor(&stream);
+  return message.SerializeToZeroCopyStream(&adaptor) && adaptor.Flush();
 }
 
 std::string PermissionRange(const authpb::Permission& perm) {
@@ -84,24 +99,28 @@ Printed Printer::Unsupported() const {
 Printed Printer::Render(const google::protobuf::Message& message,
                         const Text& simple,
                         const Text& fields) const {
-  switch (format_) {
-    case Format::kSimple:
-      return {.out = simple()};
-    case Format::kJson:
-      return {.out = ToJson(message) + "\n"};
-    case Format::kProtobuf:
-      return {.out = message.SerializeAsString()};
-    case Format::kFields:
-      return fields != nullptr ? Printed{.out = fields()} : Unsupported();
-    default:
-      return Unsupported();
+  LongOutput out(sink_);
+  if (format_ == Format::kSimple) {
+    simple(out);
+  } else if (format_ == Format::kJson) {
+    WriteJson(message, out) << "\n";
+  } else if (format_ == Format::kProtobuf) {
+    if (!WriteEncoded(message, out)) {
+      return {.code = 1, .error = "the response is too large for the protobuf format"};
+    }
+  } else if (format_ == Format::kFields && fields != nullptr) {
+    fields(out);
+  } else {
+    return Unsupported();
   }
+  return {.out = out.Finish()};
 }
 
 Printed Printer::RenderTexts(const google::protobuf::Message& message,
                              const std::string& simple,
                              const std::string& fields) const {
-  return Render(message, [&] { return simple; }, [&] { return fields; });
+  return Render(
+      message, [&](LongOutput& out) { out << simple; }, [&](LongOutput& out) { out << fields; });
 }
 
 std::string Printer::MemberId(uint64_t id) const {
@@ -121,121 +140,102 @@ std::string Printer::Header(const pb::ResponseHeader& header) const {
   return out + fmt::format("\"RaftTerm\" : {}\n", header.raft_term());
 }
 
-std::string Printer::KeyValueFields(std::string_view prefix, const mvccpb::KeyValue& kv) const {
-  std::string out;
-  const auto add = [&](std::string_view name, const std::string& value) {
-    out += fmt::format("\"{}{}\" : {}\n", prefix, name, value);
+void Printer::Write(std::string_view prefix, const mvccpb::KeyValue& kv, LongOutput& out) const {
+  if (format_ == Format::kFields) {
+    const auto add = [&](std::string_view name, std::string_view value) {
+      out << "\"" << prefix << name << "\" : " << value << "\n";
+    };
+    add("Key", GoQuote(kv.key()));
+    add("CreateRevision", std::to_string(kv.create_revision()));
+    add("ModRevision", std::to_string(kv.mod_revision()));
+    add("Version", std::to_string(kv.version()));
+    add("Value", GoQuote(kv.value()));
+    add("Lease", LeaseId(kv.lease()));
+    return;
+  }
+  const auto add_line = [&](const std::string& bytes) {
+    (hex_ ? out << HexEscaped(bytes) : out << bytes) << "\n";
   };
-  add("Key", GoQuote(kv.key()));
-  add("CreateRevision", std::to_string(kv.create_revision()));
-  add("ModRevision", std::to_string(kv.mod_revision()));
-  add("Version", std::to_string(kv.version()));
-  add("Value", GoQuote(kv.value()));
-  add("Lease", LeaseId(kv.lease()));
-  return out;
-}
-
-std::string Printer::KeyValueLines(const mvccpb::KeyValue& kv) const {
-  const auto shown = [this](const std::string& s) { return hex_ ? HexEscaped(s) : s; };
-  return (values_only_ ? "" : shown(kv.key()) + "\n") + shown(kv.value()) + "\n";
-}
-
-std::string Printer::GetText(const pb::RangeResponse& response) const {
-  std::string out;
-  for (const mvccpb::KeyValue& kv : response.kvs()) {
-    out += KeyValueLines(kv);
+  if (!values_only_) {
+    add_line(kv.key());
   }
-  return out;
+  add_line(kv.value());
 }
 
-std::string Printer::PutText(const pb::PutResponse& response) const {
-  return response.has_prev_kv() ? "OK\n" + KeyValueLines(response.prev_kv()) : "OK\n";
-}
-
-std::string Printer::DeleteText(const pb::DeleteRangeResponse& response) const {
-  std::string out = fmt::format("{}\n", response.deleted());
-  for (const mvccpb::KeyValue& kv : response.prev_kvs()) {
-    out += KeyValueLines(kv);
-  }
-  return out;
-}
-
-std::string Printer::OperationText(const pb::ResponseOp& op) const {
+void Printer::Write(const pb::RangeResponse& response, LongOutput& out) const {
   const bool fields = format_ == Format::kFields;
-  switch (op.response_case()) {
-    case pb::ResponseOp::kResponseRange:
-      return fields ? GetFields(op.response_range()) : GetText(op.response_range());
-    case pb::ResponseOp::kResponsePut:
-      return fields ? PutFields(op.response_put()) : PutText(op.response_put());
-    case pb::ResponseOp::kResponseDeleteRange:
-      return fields ? DeleteFields(op.response_delete_range())
-                    : DeleteText(op.response_delete_range());
-    case pb::ResponseOp::kResponseTxn:
-      return fields ? TxnFields(op.response_txn()) : TxnText(op.response_txn());
-    case pb::ResponseOp::RESPONSE_NOT_SET:
-      break;
+  if (fields) {
+    out << Header(response.header());
   }
-  return "";
-}
-
-std::string Printer::TxnText(const pb::TxnResponse& response) const {
-  std::string out = response.succeeded() ? "SUCCESS\n" : "FAILURE\n";
-  for (const pb::ResponseOp& op : response.responses()) {
-    out += "\n" + OperationText(op);
-  }
-  return out;
-}
-
-std::string Printer::GetFields(const pb::RangeResponse& response) const {
-  std::string out = Header(response.header());
   for (const mvccpb::KeyValue& kv : response.kvs()) {
-    out += KeyValueFields("", kv);
+    Write("", kv, out);
   }
-  return out + fmt::format("\"More\" : {}\n\"Count\" : {}\n", response.more(), response.count());
+  if (fields) {
+    out << fmt::format("\"More\" : {}\n\"Count\" : {}\n", response.more(), response.count());
+  }
 }
 
-std::string Printer::PutFields(const pb::PutResponse& response) const {
-  const std::string header = Header(response.header());
-  return response.has_prev_kv() ? header + KeyValueFields("Prev", response.prev_kv()) : header;
+void Printer::Write(const pb::PutResponse& response, LongOutput& out) const {
+  out << (format_ == Format::kFields ? Header(response.header()) : "OK\n");
+  if (response.has_prev_kv()) {
+    Write("Prev", response.prev_kv(), out);
+  }
 }
 
-std::string Printer::DeleteFields(const pb::DeleteRangeResponse& response) const {
-  std::string out =
-      Header(response.header()) + fmt::format("\"Deleted\" : {}\n", response.deleted());
+void Printer::Write(const pb::DeleteRangeResponse& response, LongOutput& out) const {
+  if (format_ == Format::kFields) {
+    out << Header(response.header()) << "\"Deleted\" : ";
+  }
+  out << std::to_string(response.deleted()) << "\n";
   for (const mvccpb::KeyValue& kv : response.prev_kvs()) {
-    out += KeyValueFields("Prev", kv);
+    Write("Prev", kv, out);
   }
-  return out;
 }
 
-std::string Printer::TxnFields(const pb::TxnResponse& response) const {
-  std::string out =
-      Header(response.header()) + fmt::format("\"Succeeded\" : {}\n", response.succeeded());
-  for (const pb::ResponseOp& op : response.responses()) {
-    out += OperationText(op);
+void Printer::Write(const pb::TxnResponse& response, LongOutput& out) const {
+  const bool fields = format_ == Format::kFields;
+  if (fields) {
+    out << Header(response.header()) << fmt::format("\"Succeeded\" : {}\n", response.succeeded());
+  } else {
+    out << (response.succeeded() ? "SUCCESS\n" : "FAILURE\n");
   }
-  return out;
+  for (const pb::ResponseOp& op : response.responses()) {
+    out << (fields ? "" : "\n");
+    if (op.has_response_range()) {
+      Write(op.response_range(), out);
+    } else if (op.has_response_put()) {
+      Write(op.response_put(), out);
+    } else if (op.has_response_delete_range()) {
+      Write(op.response_delete_range(), out);
+    } else if (op.has_response_txn()) {
+      Write(op.response_txn(), out);
+    }
+  }
+}
+
+template <class Response>
+Printed Printer::RenderWritten(const Response& response) const {
+  const Text write = [&](LongOutput& out) { Write(response, out); };
+  return Render(response, write, write);
 }
 
 Printed Printer::Get(const pb::RangeResponse& response) const {
-  return Render(response, [&] { return GetText(response); }, [&] { return GetFields(response); });
+  return RenderWritten(response);
 }
 
 Printed Printer::Put(const pb::PutResponse& response) const {
-  return Render(response, [&] { return PutText(response); }, [&] { return PutFields(response); });
+  return RenderWritten(response);
 }
 
 Printed Printer::Delete(const pb::DeleteRangeResponse& response) const {
-  return Render(
-      response, [&] { return DeleteText(response); }, [&] { return DeleteFields(response); });
+  return RenderWritten(response);
 }
 
 Printed Printer::Txn(const pb::TxnResponse& response) const {
-  return Render(response, [&] { return TxnText(response); }, [&] { return TxnFields(response); });
+  return RenderWritten(response);
 }
 
 Printed Printer::Watch(const client::WatchResult& result) const {
-  Printed printed;
   if (format_ == Format::kJson) {
     JsonWriter json = JsonObject(JsonEscapes::kMarshal);
     json.Add("Header", RawJson{ToJson(result.header)}).Key("Events").BeginArray();
@@ -247,35 +247,29 @@ Printed Printer::Watch(const client::WatchResult& result) const {
         .Add("Canceled", result.canceled)
         .Add("Created", false)
         .Add("CancelReason", result.cancel_reason);
-    printed.out = json.Finish() + "\n";
-    return printed;
+    return {.out = json.Finish() + "\n"};
   }
   pb::WatchResponse response;
-  *response.mutable_header() = result.header;
-  response.set_compact_revision(result.compact_revision);
-  response.set_canceled(result.canceled);
-  for (const mvccpb::Event& event : result.events) {
-    *response.add_events() = event;
+  if (format_ == Format::kProtobuf) {
+    *response.mutable_header() = result.header;
+    response.set_compact_revision(result.compact_revision);
+    response.set_canceled(result.canceled);
+    response.mutable_events()->Add(result.events.begin(), result.events.end());
   }
-  const auto simple = [&] {
-    std::string out;
-    for (const mvccpb::Event& event : result.events) {
-      out += TypeName(event) + "\n";
-      out += event.has_prev_kv() ? KeyValueLines(event.prev_kv()) : "";
-      out += KeyValueLines(event.kv());
+  const Text write = [&](LongOutput& out) {
+    const bool fields = format_ == Format::kFields;
+    if (fields) {
+      out << Header(result.header);
     }
-    return out;
-  };
-  const auto fields = [&] {
-    std::string out = Header(result.header);
     for (const mvccpb::Event& event : result.events) {
-      out += fmt::format("\"Type\" : {}\n", TypeName(event));
-      out += event.has_prev_kv() ? KeyValueFields("Prev", event.prev_kv()) : "";
-      out += KeyValueFields("", event.kv());
+      out << (fields ? "\"Type\" : " : "") << TypeName(event) << "\n";
+      if (event.has_prev_kv()) {
+        Write("Prev", event.prev_kv(), out);
+      }
+      Write("", event.kv(), out);
     }
-    return out;
   };
-  return Render(response, simple, fields);
+  return Render(response, write, write);
 }
 
 Printed Printer::Member(const google::protobuf::Message& response, std::string simple) const {
@@ -286,7 +280,7 @@ Printed Printer::Member(const google::protobuf::Message& response, std::string s
 }
 
 Printed Printer::Plain(const google::protobuf::Message& response, std::string simple) const {
-  return Render(response, [&] { return simple; }, nullptr);
+  return Render(response, [&](LongOutput& out) { out << simple; }, nullptr);
 }
 
 Printed Printer::HeaderOnly(const google::protobuf::Message& response,

@@ -2,7 +2,7 @@
 // matches etcdctl's.
 //
 // Role        A command passes its response to a Printer method, and passes the result to Print()
-//             (session.h). Printer itself writes nothing.
+//             (session.h). Only the beginning of a long output goes to the Printer's sink first.
 // Errors      If a response does not support the selected format, the result has the exit code
 //             kExitBadFeature and an error text.
 // Threads     A Printer is immutable and therefore thread-safe.
@@ -16,6 +16,7 @@
 
 #include "base/common/json_writer.h"
 #include "cmd/cli/table.h"
+#include "cmd/session/long_output.h"
 #include "mainstay/watch.h"
 #include "proto/etcdserverpb/rpc.pb.h"
 
@@ -55,8 +56,9 @@ struct EndpointHash {
 class Printer {
  public:
   // `hex` is the value of --hex. If `values_only` is true, the simple format omits keys.
-  Printer(Format format, bool hex, bool values_only = false)
-      : format_(format), hex_(hex), values_only_(values_only) {}
+  // Without a `sink`, each result holds the whole output.
+  Printer(Format format, bool hex, bool values_only = false, LongOutput::Sink sink = nullptr)
+      : format_(format), hex_(hex), values_only_(values_only), sink_(sink) {}
   Format format() const { return format_; }
 
   Printed Get(const pb::RangeResponse& response) const;
@@ -90,7 +92,7 @@ class Printer {
   Printed RoleList(const pb::AuthRoleListResponse& response) const;
 
  private:
-  using Text = std::function<std::string()>;
+  using Text = std::function<void(LongOutput&)>;
   // Formats `message` in the selected format. `simple` and `fields` produce the text for those two
   // formats. `fields` is null if the response does not support `-w fields`.
   Printed Render(const google::protobuf::Message& message,
@@ -102,20 +104,18 @@ class Printer {
                       const std::string& fields) const;
   Printed Unsupported() const;
   std::string Header(const pb::ResponseHeader& header) const;
-  std::string KeyValueFields(std::string_view prefix, const mvccpb::KeyValue& kv) const;
-  std::string KeyValueLines(const mvccpb::KeyValue& kv) const;
   std::string LeaseId(int64_t id) const;
   std::string MemberId(uint64_t id) const;
-  std::string PutText(const pb::PutResponse& response) const;
-  std::string DeleteText(const pb::DeleteRangeResponse& response) const;
-  std::string GetText(const pb::RangeResponse& response) const;
-  std::string TxnText(const pb::TxnResponse& response) const;
-  std::string PutFields(const pb::PutResponse& response) const;
-  std::string DeleteFields(const pb::DeleteRangeResponse& response) const;
-  std::string GetFields(const pb::RangeResponse& response) const;
-  std::string TxnFields(const pb::TxnResponse& response) const;
-  // Returns the result of one operation of a transaction, in the simple or the fields format.
-  std::string OperationText(const pb::ResponseOp& op) const;
+  // These append to `out` in the fields format if that is selected, and otherwise in the simple one.
+  // `prefix` precedes the names of the fields.
+  void Write(std::string_view prefix, const mvccpb::KeyValue& kv, LongOutput& out) const;
+  void Write(const pb::RangeResponse& response, LongOutput& out) const;
+  void Write(const pb::PutResponse& response, LongOutput& out) const;
+  void Write(const pb::DeleteRangeResponse& response, LongOutput& out) const;
+  void Write(const pb::TxnResponse& response, LongOutput& out) const;
+  // Formats a response for which there is a Write() method.
+  template <class Response>
+  Printed RenderWritten(const Response& response) const;
   std::string StatusFields(const EndpointStatus& endpoint) const;
   // The responses of several endpoints, prepared for every supported output format.
   struct EndpointResponses {
@@ -129,6 +129,7 @@ class Printer {
   Format format_;
   bool hex_;
   bool values_only_;
+  LongOutput::Sink sink_;
 };
 
 }  // namespace mainstay::cmd

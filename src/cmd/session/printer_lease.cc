@@ -4,7 +4,8 @@
 // fields at the top level, and its protobuf output contains only the header. The cause is that
 // etcd's Go client converts these responses into structs that embed the header.
 #include <fmt/format.h>
-#include <fmt/ranges.h>
+
+#include <utility>
 
 #include "base/common/go_text.h"
 #include "base/common/json_writer.h"
@@ -74,26 +75,29 @@ Printed Printer::LeaseTimeToLive(const pb::LeaseTimeToLiveResponse& response, bo
     }
     return {.out = json.EndOrNull().Finish() + "\n"};
   }
-  const auto simple = [&] {
+  const auto simple = [&](LongOutput& out) {
     if (response.grantedttl() == 0 && response.ttl() == -1) {
-      return fmt::format("lease {:016x} already expired\n", AsUnsigned(response.id()));
+      out << fmt::format("lease {:016x} already expired\n", AsUnsigned(response.id()));
+      return;
     }
-    std::string out = fmt::format("lease {:016x} granted with TTL({}s), remaining({}s)",
-                                  AsUnsigned(response.id()), response.grantedttl(), response.ttl());
+    out << fmt::format("lease {:016x} granted with TTL({}s), remaining({}s)",
+                       AsUnsigned(response.id()), response.grantedttl(), response.ttl());
     if (keys) {
-      out += fmt::format(", attached keys([{}])",
-                         fmt::join(response.keys().begin(), response.keys().end(), " "));
+      out << ", attached keys([";
+      for (std::string_view separator; const std::string& key : response.keys()) {
+        out << std::exchange(separator, " ") << key;
+      }
+      out << "])";
     }
-    return out + "\n";
+    out << "\n";
   };
-  const auto fields = [&] {
-    std::string out = Header(response.header()) +
-                      fmt::format("\"ID\" : {}\n\"TTL\" : {}\n\"GrantedTTL\" : {}\n",
-                                  LeaseId(response.id()), response.ttl(), response.grantedttl());
+  const auto fields = [&](LongOutput& out) {
+    out << Header(response.header())
+        << fmt::format("\"ID\" : {}\n\"TTL\" : {}\n\"GrantedTTL\" : {}\n", LeaseId(response.id()),
+                       response.ttl(), response.grantedttl());
     for (const std::string& key : response.keys()) {
-      out += fmt::format("\"Key\" : {}\n", GoQuote(key));
+      out << "\"Key\" : " << GoQuote(key) << "\n";
     }
-    return out;
   };
   return Render(response.header(), simple, fields);
 }

@@ -17,6 +17,7 @@
 #include "base/common/time_text.h"
 #include "base/common/variables.h"
 #include "base/env/certs_dir.h"
+#include "client/grpc_setup.h"
 #include "cmd/cli/discovery.h"
 #include "cmd/session/diagnosis.h"
 #include "cmd/session/grpc_log.h"
@@ -308,11 +309,12 @@ int Session::Open(Invocation& invocation) {
     return Fail(kExitBadFeature, "unsupported output format");
   }
   hex_ = flags.Bool("hex");
-  printer_.emplace(*format, hex_);
+  printer_.emplace(*format, hex_, /*values_only=*/false, Out);
   return kExitOk;
 }
 
 int Session::Connect(std::unique_ptr<client::Client>& into) const {
+  client::SetUpGrpcForProcess();
   absl::StatusOr<std::unique_ptr<client::Client>> made =
       client::Client::Create(options_, dial_timeout_);
   if (made.ok()) {

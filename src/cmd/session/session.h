@@ -60,7 +60,7 @@ class Session {
   // `missing` is true. Otherwise returns `code`.
   int ExitCode(int code, bool missing) const;
   // Makes the printer omit keys, for --print-value-only.
-  void set_values_only() { printer_.emplace(printer_->format(), hex_, true); }
+  void set_values_only() { printer_.emplace(printer_->format(), hex_, true, Out); }
 
  private:
   int ReadTls(const FlagSet& flags);

@@ -13,6 +13,7 @@
 #include "base/common/go_text.h"
 #include "base/common/log.h"
 #include "base/common/status.h"
+#include "client/grpc_setup.h"
 #include "cmd/ctl/cluster/member_argument.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/health/endpoint_identity.h"
@@ -108,6 +109,7 @@ EndpointHealth CheckHealth(const Session& session, EndpointTarget& target) {
   EndpointHealth health{.endpoint = endpoint, .healthy = false, .took = {}, .error = {}};
   client::Options options = session.options();
   options.endpoints = {endpoint};
+  client::SetUpGrpcForProcess();
   auto client = client::Client::Create(options, session.dial_timeout());
   if (!client.ok()) {
     health.error = ErrorText(client.status());

@@ -47,6 +47,27 @@ TEST(PrinterTest, GetInAllFormats) {
   EXPECT_EQ(Printer(Format::kProtobuf, false).Get(response).out, response.SerializeAsString());
 }
 
+TEST(PrinterTest, PassesALongOutputToTheSinkInPieces) {
+  pb::TxnResponse response;
+  pb::RangeResponse& range = *response.add_responses()->mutable_response_range();
+  for (int i = 0; i < 300; ++i) {
+    range.add_kvs()->set_key(std::to_string(i));
+    range.mutable_kvs(i)->set_value(std::string(1000, static_cast<char>(i)));
+  }
+  response.add_responses()->mutable_response_put();
+  static std::string received;
+  const LongOutput::Sink sink = [](std::string_view piece) {
+    EXPECT_LE(piece.size(), 64U << 10);
+    received += piece;
+  };
+  for (const Format format : {Format::kSimple, Format::kFields, Format::kJson, Format::kProtobuf}) {
+    received.clear();
+    const std::string rest = Printer(format, false, false, sink).Txn(response).out;
+    EXPECT_LE(rest.size(), 64U << 10);
+    EXPECT_TRUE(received + rest == Printer(format, false).Txn(response).out);
+  }
+}
+
 TEST(PrinterTest, NoTableForKeys) {
   const Printed printed = Printer(Format::kTable, false).Get(OneKey());
   EXPECT_EQ(printed.code, 4);
