@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/common/coding.h"
 #include "base/common/error_table.h"
 #include "base/wire/parse.h"
 #include "cmd/proxy/key_space.h"
@@ -58,6 +59,20 @@ std::unique_ptr<google::protobuf::Message> ParseAs(const google::protobuf::Descr
       google::protobuf::MessageFactory::generated_factory()->GetPrototype(&type)->New());
   return wire::Parse(wire::Schema::Of(type), bytes.view(), message.get()) ? std::move(message)
                                                                           : nullptr;
+}
+
+// Returns the revision in the header of a response of any type, or nullopt if it is malformed.
+std::optional<int64_t> RevisionOf(const Buffer& response) {
+  // The header has the same field number in every type. The other fields can be large.
+  etcdserverpb::ResponseHeader header;
+  WireReader fields(response.view());
+  while (fields.Next()) {
+    if (fields.field() == etcdserverpb::RangeResponse::kHeaderFieldNumber &&
+        !wire::Parse(fields.bytes(), &header)) {
+      return std::nullopt;
+    }
+  }
+  return fields.ok() ? std::optional(header.revision()) : std::nullopt;
 }
 
 // Returns how many stored values the response to `request` can contain. If the request sets no
@@ -191,10 +206,13 @@ class RelayedCall : public SingleRequestCall {
     if (cacheable || reads_.cache.Has(cache_key)) {
       ticket_ = reads_.cache.Reserve(std::move(cache_key), std::move(keys), now);
     }
-    if (serializable_ && reads_.ordered) {
+    if (!serializable_) {
+      return Forward(std::move(linearizable));
+    }
+    if (reads_.ordered) {
       linearizable_request_ = std::move(linearizable);
     }
-    request.set_serializable(serializable_);
+    request.set_serializable(true);
     Forward(wire::Serialize(request));
   }
 
@@ -354,13 +372,11 @@ class RelayedCall : public SingleRequestCall {
     // repeated (see below). Move the copy into a local variable so that it is freed on return.
     // Otherwise it would stay in memory until the client has read the response.
     Buffer linearizable = std::exchange(linearizable_request_, {});
-    // Only the response's header is needed. The header has the same field number in every response
-    // type, so parse the response as a CompactionResponse, which has no other fields.
-    etcdserverpb::CompactionResponse any;
-    if (!response.ok() || !wire::Parse(response->view(), &any)) {
+    const std::optional<int64_t> found = response.ok() ? RevisionOf(*response) : std::nullopt;
+    if (!found) {
       return Finish(MalformedResponse());
     }
-    const int64_t revision = any.header().revision();
+    const int64_t revision = *found;
     if (revision >= revision_before_) {
       reads_.revision_seen = std::max(reads_.revision_seen, revision);
       reads_.cache.Fill(ticket_, *response, revision);

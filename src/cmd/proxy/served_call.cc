@@ -13,7 +13,7 @@ namespace mainstay::proxy {
 
 ServedCall::ServedCall(const IncomingCall& incoming)
     : in_(incoming), address_(in_.call.peer().address), began_(in_.context.loop.now()) {
-  in_.context.metrics.AddCounter("grpc_server_started_total", "Calls started.", Labels()).Add();
+  CallCounter(std::nullopt).Add();
 }
 
 void ServedCall::Send(BufferChain message) {
@@ -46,26 +46,33 @@ UpstreamHead ServedCall::head() const {
   return {fmt::format("/{}/{}", in_.method.service()->full_name(), in_.method.name()), in_.caller};
 }
 
-MetricLabels ServedCall::Labels() const {
-  return {{"grpc_method", std::string(in_.method.name())},
-          {"grpc_service", std::string(in_.method.service()->full_name())},
-          {"grpc_type", in_.method.client_streaming()   ? "bidi_stream"
-                        : in_.method.server_streaming() ? "server_stream"
-                                                        : "unary"}};
+Counter& ServedCall::CallCounter(std::optional<net::GrpcCode> code) const {
+  Counter*& counter = in_.context.call_counters[{&in_.method, code}];
+  if (counter != nullptr) {
+    return *counter;
+  }
+  MetricLabels labels = {{"grpc_method", std::string(in_.method.name())},
+                         {"grpc_service", std::string(in_.method.service()->full_name())},
+                         {"grpc_type", in_.method.client_streaming()   ? "bidi_stream"
+                                       : in_.method.server_streaming() ? "server_stream"
+                                                                       : "unary"}};
+  MetricRegistry& metrics = in_.context.metrics;
+  if (code) {
+    labels.emplace(labels.begin(), "grpc_code", CodeName(*code));
+  }
+  counter = code ? &metrics.AddCounter("grpc_server_handled_total", "Calls completed.", labels)
+                 : &metrics.AddCounter("grpc_server_started_total", "Calls started.", labels);
+  return *counter;
 }
 
 void ServedCall::Count(net::GrpcCode code) {
   ended_ = true;
-  const std::string_view name = CodeName(code);
-  MetricLabels labels = Labels();
-  labels.emplace(labels.begin(), "grpc_code", name);
-  in_.context.metrics.AddCounter("grpc_server_handled_total", "Calls completed.", std::move(labels))
-      .Add();
+  CallCounter(code).Add();
   if (in_.context.log_calls) {
     MS_LOG(kInfo, "finished call")
         .Str("method", head().path)
         .Str("remote", address_)
-        .Str("code", name)
+        .Str("code", CodeName(code))
         .Duration("took", in_.context.loop.now() - began_);
   }
 }

@@ -9,8 +9,11 @@
 //             Range responses need no locks.
 #pragma once
 
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
+#include <utility>
 
 #include "base/common/budgets.h"
 #include "base/common/metrics.h"
@@ -31,6 +34,11 @@ struct ProxyContext {
   std::string key_prefix;  // The value of --namespace.
   bool log_calls = false;
   Budgets budgets{};
+  // The counters in `metrics` that calls have used, by method and result. A search by labels costs
+  // more than the rest of a short call's bookkeeping.
+  using CounterKey =
+      std::pair<const google::protobuf::MethodDescriptor*, std::optional<net::GrpcCode>>;
+  mutable std::map<CounterKey, Counter*> call_counters{};
 };
 
 struct IncomingCall {
@@ -63,7 +71,8 @@ class ServedCall : public net::GrpcSink {
   UpstreamHead head() const;
 
  private:
-  MetricLabels Labels() const;
+  // Returns the counter of the calls that have ended with `code`, or without one, that have started.
+  Counter& CallCounter(std::optional<net::GrpcCode> code) const;
   void Count(net::GrpcCode code);
 
   const IncomingCall in_;

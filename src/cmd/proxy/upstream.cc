@@ -13,6 +13,7 @@
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "base/common/semver.h"
+#include "client/grpc_setup.h"
 #include "client/transport.h"
 #include "net/io/loop_timer.h"
 
@@ -369,6 +370,7 @@ std::unique_ptr<UpstreamCall> ChannelPool::Open(UpstreamHead head,
 std::unique_ptr<Upstream> NewUpstream(net::Loop& loop,
                                       const client::Options& options,
                                       bool ping_without_calls) {
+  client::SetUpGrpcForProcess();
   return std::make_unique<ChannelPool>(loop, options, ping_without_calls);
 }
 
