@@ -15,6 +15,7 @@
 #include "cmd/utl/commands.h"
 #include "cmd/utl/local_snapshot.h"
 #include "cmd/utl/stopped_member.h"
+#include "kube/encoding.h"
 #include "kube/layout.h"
 #include "kube/objects.h"
 #include "member/datadir/data_dir.h"
@@ -80,6 +81,12 @@ bool NamesEtcdMemberWithWal(const Invocation& in) {
   return false;
 }
 
+bool IsKubernetesObject(std::string_view value) {
+  // The first test spares the values of other applications a scan of all their bytes.
+  return kube::PlainValue(value).encoding() != kube::Encoding::kOther &&
+         kube::ReadObjectMetadata(value).is_object;
+}
+
 // Returns true if the snapshot file has data of a Kubernetes API server, under any prefix.
 StatusOr<bool> HoldsKubernetesData(const std::string& path) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file,
@@ -90,7 +97,7 @@ StatusOr<bool> HoldsKubernetesData(const std::string& path) {
                                                        std::string_view value) {
     mvcc::Record record;
     found = bucket == "key" && mvcc::DecodeRecord(value, &record) &&
-            (layout.Owns(record.key) || kube::ReadObjectMetadata(record.value).is_object);
+            (layout.Owns(record.key) || IsKubernetesObject(record.value));
     return found ? absl::CancelledError("found") : absl::OkStatus();
   };
   const Status status = reader.Walk([](std::string_view) { return absl::OkStatus(); }, check);

@@ -11,7 +11,8 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr size_t kChunkBytes = 1 << 20;
+constexpr size_t kChunkBytes = 128
+                               << 10;  // A chunk is hashed while it is in the processor's cache.
 
 StatusOr<std::string> Sha256(const File& file, uint64_t end) {
   RunningSha256 sha;

@@ -1,8 +1,11 @@
 #include "store/snapshot/snapshot_status.h"
 
 #include <algorithm>
-#include <map>
-#include <unordered_set>
+#include <string>
+
+#include "absl/container/flat_hash_map.h"
+#include "absl/container/flat_hash_set.h"
+#include "absl/functional/function_ref.h"
 
 #include "base/common/crc32c.h"
 #include "base/common/error_table.h"
@@ -33,37 +36,57 @@ StatusOr<std::string_view> UserKey(std::string_view record) {
   return fields.key;
 }
 
-// The result of FindNewest().
-struct Newest {
-  // The newest version of each key at or below the requested revision.
-  std::map<std::string, RevisionEntryId, std::less<>> entries;
-  int64_t revision = 0;    // The snapshot's current revision.
-  int64_t compacted = -1;  // The snapshot's compacted revision, or -1 if there is none.
-};
-
-StatusOr<Newest> FindNewest(BoltReader& reader, int64_t at) {
-  Newest out;
+// Returns the snapshot's compacted revision, or -1 if there is none.
+StatusOr<int64_t> ReadCompactedRevision(BoltReader& reader) {
+  int64_t compacted = -1;
   MS_RETURN_IF_ERROR(reader.Walk(
       [](std::string_view) { return absl::OkStatus(); },
       [&](std::string_view bucket, std::string_view key, std::string_view value) -> Status {
         if (bucket == "meta" && (key == "finishedCompactRev" || key == "scheduledCompactRev")) {
           MS_ASSIGN_OR_RETURN(const RevisionEntryId compaction, ParseRevisionKey(value));
-          out.compacted = std::max(out.compacted, compaction.revision.main);
-        } else if (bucket == "key") {
-          MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
-          MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
-          out.revision = std::max(out.revision, id.revision.main);
-          if (at == 0 || id.revision.main <= at) {
-            out.entries.insert_or_assign(std::string(user_key), id);
-          }
+          compacted = std::max(compacted, compaction.revision.main);
         }
         return absl::OkStatus();
-      }));
-  // Report at least the compacted revision as the snapshot's revision. The revision found so far is
-  // that of the newest entry in the "key" bucket. That can be too low, because compaction may have
-  // removed a newer tombstone.
-  out.revision = std::max({out.revision, out.compacted, int64_t{1}});
-  return out;
+      },
+      /*skipped=*/"key"));
+  return compacted;
+}
+
+// One entry of the bucket "key".
+struct BucketVersion {
+  RevisionEntryId id;
+  std::string_view user_key, key, value;
+};
+
+Status ForEachVersion(BoltReader& reader, absl::FunctionRef<void(const BucketVersion&)> visit) {
+  return reader.Walk(
+      [](std::string_view) { return absl::OkStatus(); },
+      [&](std::string_view bucket, std::string_view key, std::string_view value) -> Status {
+        if (bucket == "key") {
+          MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
+          MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
+          visit({id, user_key, key, value});
+        }
+        return absl::OkStatus();
+      });
+}
+
+using LiveVersions = absl::flat_hash_map<std::string, Revision>;
+
+// Returns the version of each key that exists at the revision `at`, or at the end if `at` is 0.
+StatusOr<LiveVersions> FindLiveVersions(BoltReader& reader, int64_t at) {
+  LiveVersions live;
+  MS_RETURN_IF_ERROR(ForEachVersion(reader, [&](const BucketVersion& version) {
+    if (at != 0 && version.id.revision.main > at) {
+      return;
+    }
+    if (version.id.tombstone) {
+      live.erase(std::string(version.user_key));
+    } else {
+      live[std::string(version.user_key)] = version.id.revision;
+    }
+  }));
+  return live;
 }
 
 }  // namespace
@@ -73,7 +96,7 @@ StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   MS_RETURN_IF_ERROR(CheckDigest(*file, DigestCheck::kIfPresent));
   SnapshotFileStatus out;
-  std::unordered_set<std::string> alive;
+  absl::flat_hash_set<std::string> alive;
   MS_RETURN_IF_ERROR(reader.Walk(
       [&](std::string_view bucket) {
         out.hash = Crc32cExtend(out.hash, bucket);
@@ -90,7 +113,7 @@ StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std
           if (id.tombstone) {
             alive.erase(std::string(user_key));
           } else {
-            alive.emplace(user_key);
+            alive.insert(std::string(user_key));
           }
         }
         return absl::OkStatus();
@@ -105,43 +128,39 @@ StatusOr<SnapshotFileHash> ReadSnapshotFileHash(FileSystem& files,
                                                 int64_t revision) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
-  MS_ASSIGN_OR_RETURN(const Newest newest, FindNewest(reader, revision));
-  if (revision > 0 && revision < newest.compacted) {
+  MS_ASSIGN_OR_RETURN(const int64_t compacted, ReadCompactedRevision(reader));
+  if (revision > 0 && revision < compacted) {
     return InvalidArgument(InternalErrorText(Error::kCompacted));
   }
-  if (revision > newest.revision) {
-    return InvalidArgument(InternalErrorText(Error::kFutureRev));
+  LiveVersions live;
+  if (compacted >= 0) {
+    MS_ASSIGN_OR_RETURN(live, FindLiveVersions(reader, revision));
   }
   SnapshotFileHash out;
-  out.hash_revision = revision > 0 ? revision : newest.revision;
-  out.compact_revision = newest.compacted;
-  const bool any_alive = std::any_of(newest.entries.begin(), newest.entries.end(),
-                                     [](const auto& entry) { return !entry.second.tombstone; });
+  out.compact_revision = compacted;
   out.hash = Crc32c("key");
-  MS_RETURN_IF_ERROR(reader.Walk(
-      [](std::string_view) { return absl::OkStatus(); },
-      [&](std::string_view bucket, std::string_view key, std::string_view value) -> Status {
-        if (bucket != "key") {
-          return absl::OkStatus();
-        }
-        MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
-        MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
-        if (id.revision.main > out.hash_revision ||
-            (id.revision.main == newest.compacted && id.tombstone)) {
-          return absl::OkStatus();
-        }
-        if (id.revision.main <= newest.compacted && any_alive) {
-          // This entry is at or below the compacted revision. Like etcd's HashKV, include it only
-          // if it is still the live version of its key at the requested revision.
-          const auto entry = newest.entries.find(user_key);
-          if (entry == newest.entries.end() || entry->second.tombstone ||
-              entry->second.revision != id.revision) {
-            return absl::OkStatus();
-          }
-        }
-        out.hash = Crc32cExtend(Crc32cExtend(out.hash, key), value);
-        return absl::OkStatus();
-      }));
+  // The newest entry can be older than the compaction, which may have removed a newer tombstone.
+  int64_t newest = std::max(compacted, int64_t{1});
+  MS_RETURN_IF_ERROR(ForEachVersion(reader, [&](const BucketVersion& version) {
+    const Revision at = version.id.revision;
+    newest = std::max(newest, at.main);
+    if ((revision > 0 && at.main > revision) || (at.main == compacted && version.id.tombstone)) {
+      return;
+    }
+    if (at.main <= compacted && !live.empty()) {
+      // This entry is at or below the compacted revision. Like etcd's HashKV, include it only if it
+      // is still the live version of its key at the requested revision.
+      const auto entry = live.find(std::string(version.user_key));
+      if (entry == live.end() || entry->second != at) {
+        return;
+      }
+    }
+    out.hash = Crc32cExtend(Crc32cExtend(out.hash, version.key), version.value);
+  }));
+  if (revision > newest) {
+    return InvalidArgument(InternalErrorText(Error::kFutureRev));
+  }
+  out.hash_revision = revision > 0 ? revision : newest;
   return out;
 }
 
