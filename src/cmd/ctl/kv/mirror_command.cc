@@ -5,9 +5,11 @@
 #include <algorithm>
 #include <chrono>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
 
+#include "base/common/parallel.h"
 #include "base/common/status.h"
 #include "client/admin_client.h"
 #include "cmd/ctl/commands.h"
@@ -18,6 +20,7 @@ namespace mainstay::cmd {
 namespace {
 
 constexpr int64_t kMirrorPageKeys = 1000;
+constexpr size_t kMirrorPutsInFlight = 32;
 constexpr std::chrono::seconds kMirrorReportInterval(30);
 constexpr int64_t kMirrorProbeSeconds = 60;
 
@@ -98,15 +101,31 @@ class PrefixMirror {
       if (request.revision() == 0) {
         request.set_revision(page.header().revision());
       }
-      for (const mvccpb::KeyValue& kv : page.kvs()) {
-        MS_RETURN_IF_ERROR(destination_.Put(NewKey(kv.key()), kv.value()));
-        CountCopied(1);
-      }
+      MS_RETURN_IF_ERROR(CopyPage(page));
       if (!page.more() || page.kvs().empty()) {
         return request.revision();
       }
       request.set_key(page.kvs().rbegin()->key() + '\0');
     }
+  }
+
+  // Writes each key with a put of its own, as etcdctl does. Several puts are in flight, so that the
+  // destination commits them together. Returns the first error.
+  Status CopyPage(const pb::RangeResponse& page) {
+    std::mutex mu;  // Guards the next two variables and CountCopied().
+    Status failure;
+    int next = 0;
+    RunOnThreads(std::min(kMirrorPutsInFlight, static_cast<size_t>(page.kvs_size())), [&] {
+      for (std::unique_lock lock(mu); failure.ok() && next < page.kvs_size();) {
+        const mvccpb::KeyValue& kv = page.kvs(next++);
+        lock.unlock();
+        const Status written = destination_.Put(NewKey(kv.key()), kv.value());
+        lock.lock();
+        failure.Update(written);
+        CountCopied(written.ok() ? 1 : 0);
+      }
+    });
+    return failure;
   }
 
   // Writes the events to the destination, using one transaction for each source revision. A
