@@ -7,8 +7,8 @@ if(MAINSTAY_SANITIZER OR NOT TARGET RocksDB::rocksdb)
   set(rocksdb_library RocksDB::rocksdb-shared)
 endif()
 mainstay_library(backend
-  SRCS compressed_file.cc file_checksum.cc memory_backend.cc rocks_backend.cc rocks_support.cc
+  SRCS btree_memtable.cc compressed_file.cc file_checksum.cc memory_backend.cc rocks_backend.cc rocks_support.cc
        rocksdb_file_system.cc scrubber.cc value_log.cc value_log_jobs.cc value_log_segment.cc
        similarity_index.cc write_batch.cc
   DEPS common compress env
-  LIBS ${rocksdb_library})
+  LIBS absl::btree ${rocksdb_library})

@@ -8,7 +8,6 @@
 #include <rocksdb/file_system.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/options.h>
-#include <rocksdb/slice_transform.h>
 #include <rocksdb/table.h>
 #include <rocksdb/write_batch.h>
 
@@ -28,6 +27,7 @@
 #include "base/env/random.h"
 #include "base/env/this_thread.h"
 #include "store/backend/backend.h"
+#include "store/backend/btree_memtable.h"
 #include "store/backend/file_checksum.h"
 #include "store/backend/rocks_environment.h"
 #include "store/backend/rocks_support.h"
@@ -205,9 +205,7 @@ class Rocks : public Backend, public rocksdb::EventListener {
     o.avoid_flush_during_shutdown = true;
     o.write_buffer_size = options_.memtable_bytes;
     o.max_write_buffer_number = 4;
-    // A key's first byte gives the kind of entry, and most keys sort next to the previous one of
-    // their kind. Let the memtable start its search there. Hints need a single writer.
-    o.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(1));
+    o.memtable_factory = NewBtreeMemtables();
     o.allow_concurrent_memtable_write = false;
     o.max_background_jobs = 2;
     // Run one flush at a time, because flushed_applied_index() assumes that flushes finish in
@@ -445,16 +443,13 @@ class Rocks : public Backend, public rocksdb::EventListener {
   StatusOr<bool> Get(const Snapshot* snapshot,
                      std::string_view key,
                      std::string* value) const override {
-    rocksdb::ReadOptions options;
-    options.snapshot = Unwrap(snapshot);
-    const rocksdb::Status s = db_->Get(options, ToSlice(key), value);
-    if (s.IsNotFound()) {
+    // NewBtreeMemtables() explains why this does not call DB::Get().
+    const std::unique_ptr<Iterator> entry = NewIterator(snapshot, key, std::string(key) + '\0');
+    if (!entry->Valid()) {
+      MS_RETURN_IF_ERROR(entry->status());
       return false;
     }
-    if (!s.ok()) {
-      CheckInBackground();
-      return Convert(s, "read");
-    }
+    *value = entry->value();
     return true;
   }
   std::unique_ptr<Iterator> NewIterator(const Snapshot* snapshot,
