@@ -94,6 +94,23 @@ class SortCharge {
   size_t charged_ = 0;
 };
 
+// Implements RecordReader for a ReadView. It passes the size of the key-values to `pay` before it
+// reads them.
+Status ReadForSort(const Shared& shared,
+                   const WorkControl& pay,
+                   std::span<const RangeItem> items,
+                   std::span<Buffer> records) {
+  size_t bytes = 0;
+  for (const RangeItem& item : items) {
+    bytes += item.version.bytes;
+  }
+  MS_RETURN_IF_ERROR(pay.Check(bytes));
+  return RecordSource(shared).Read(items,
+                                   [&](size_t i, std::string_view record, const Buffer& owner) {
+                                     records[i] = owner.empty() ? Buffer::Copy(record) : owner;
+                                   });
+}
+
 }  // namespace
 
 struct RangeCursor::State {
@@ -327,9 +344,8 @@ StatusOr<ErrorOr<RangeCursor>> ReadView::OpenRange(const RangeRequest& request,
       MS_RETURN_IF_ERROR(CheckRead(*published_, control));
       return sorting.Add(bytes);
     });
-    const RecordReader read = [this, &pay](const KeyVersion& v) -> StatusOr<Buffer> {
-      MS_RETURN_IF_ERROR(pay.Check(v.bytes));
-      return FetchRecord(*published_->shared, v);
+    const RecordReader read = [&](std::span<const RangeItem> items, std::span<Buffer> records) {
+      return ReadForSort(*published_->shared, pay, items, records);
     };
     MS_ASSIGN_OR_RETURN(Selection selection, Select(*published_, request, read, pay));
     cursor.count_ = selection.count;

@@ -1,6 +1,9 @@
 // Selects the keys of a range request from the index, and applies its filters, sort order and
 // limit.
 #include <algorithm>
+#include <span>
+#include <utility>
+#include <vector>
 
 #include "base/common/check.h"
 #include "store/mvcc/store_impl.h"
@@ -14,6 +17,8 @@ using SelectedKeys = std::vector<const KeyRecord*>;
 constexpr size_t kItemBytes = 32, kItemWithValueBytes = 96;
 // A selection of up to this many keys is not charged, because each thread builds one at a time.
 constexpr size_t kUnchargedItemsMax = 16 << 10;
+// A sort by value reads this many key-values at a time.
+constexpr size_t kValuesPerRead = 1024;
 
 bool Keep(const RangeRequest& r, const KeyVersion& v) {
   return !(r.max_mod_revision != 0 && v.mod > r.max_mod_revision) &&
@@ -22,62 +27,93 @@ bool Keep(const RangeRequest& r, const KeyVersion& v) {
          !(r.min_create_revision != 0 && v.create < r.min_create_revision);
 }
 
-// Sorts `keys` by one `field` of the versions that they have at `point`.
-void SortBy(SelectedKeys* keys, Revision point, bool descend, int64_t KeyVersion::* field) {
-  using Numbered = std::pair<int64_t, const KeyRecord*>;
-  std::vector<Numbered> numbered;
-  numbered.reserve(keys->size());
-  for (const KeyRecord* key : *keys) {
-    numbered.emplace_back(ItemAt(key, point).version.*field, key);
+// The field by which a key is sorted, and the key's position in key order.
+template <class Field>
+using SortFields = std::vector<std::pair<Field, size_t>>;
+
+// Sorts `keys` by their `fields`, and keeps ties in key order. The keys beyond the request's limit are
+// left in any order.
+template <class Field>
+void SortByFields(const RangeRequest& request, SortFields<Field> fields, SelectedKeys* keys) {
+  const bool descend = request.sort_order == SortOrder::kDescend;
+  const auto precedes = [descend](const auto& a, const auto& b) {
+    const auto order = descend ? b.first <=> a.first : a.first <=> b.first;
+    return order != 0 ? order < 0 : a.second < b.second;
+  };
+  const auto end = request.limit > 0 && request.limit < std::ssize(fields)
+                       ? fields.begin() + request.limit
+                       : fields.end();
+  std::nth_element(fields.begin(), end, fields.end(), precedes);
+  std::sort(fields.begin(), end, precedes);
+  SelectedKeys sorted(keys->size());
+  std::ranges::transform(fields, sorted.begin(),
+                         [keys](const auto& field) { return (*keys)[field.second]; });
+  *keys = std::move(sorted);
+}
+
+// Returns one `field` of the versions that `keys` have at `point`.
+template <class Field>
+SortFields<Field> FieldsOf(const SelectedKeys& keys, Revision point, Field KeyVersion::* field) {
+  SortFields<Field> fields;
+  fields.reserve(keys.size());
+  for (const KeyRecord* key : keys) {
+    fields.emplace_back(ItemAt(key, point).version.*field, fields.size());
   }
-  std::stable_sort(numbered.begin(), numbered.end(), [&](const Numbered& a, const Numbered& b) {
-    return descend ? b.first < a.first : a.first < b.first;
-  });
-  std::ranges::transform(numbered, keys->begin(), &Numbered::second);
+  return fields;
+}
+
+Status SortByValue(const RangeRequest& request,
+                   Revision point,
+                   const RecordReader& read,
+                   SelectedKeys* keys) {
+  // In the order of the value log, neighbors share their system call and their base block.
+  SortFields<uint64_t> addresses = FieldsOf(*keys, point, &KeyVersion::address);
+  std::ranges::sort(addresses);
+  std::vector<Buffer> records(keys->size());
+  SortFields<std::string_view> values;
+  values.reserve(keys->size());
+  std::vector<RangeItem> items;
+  while (values.size() < keys->size()) {
+    const size_t first = values.size();
+    const size_t end = std::min(first + kValuesPerRead, keys->size());
+    items.clear();
+    for (size_t i = first; i < end; ++i) {
+      items.push_back(ItemAt((*keys)[addresses[i].second], point));
+    }
+    MS_RETURN_IF_ERROR(read(items, std::span(records).subspan(first, items.size())));
+    for (size_t i = first; i < end; ++i) {
+      Record fields;
+      if (!DecodeRecord(records[i].view(), &fields)) {
+        return DataLoss("store: a record does not decode");
+      }
+      values.emplace_back(fields.value, addresses[i].second);
+    }
+  }
+  SortByFields(request, std::move(values), keys);
+  return absl::OkStatus();
 }
 
 Status SortKeys(const RangeRequest& request,
                 Revision point,
                 const RecordReader& read,
                 SelectedKeys* keys) {
-  const bool descend = request.sort_order == SortOrder::kDescend;
   switch (request.sort_target) {
     case SortTarget::kKey:
-      if (descend) {
+      if (request.sort_order == SortOrder::kDescend) {
         std::reverse(keys->begin(), keys->end());
       }
       break;
     case SortTarget::kVersion:
-      SortBy(keys, point, descend, &KeyVersion::version);
+      SortByFields(request, FieldsOf(*keys, point, &KeyVersion::version), keys);
       break;
     case SortTarget::kCreate:
-      SortBy(keys, point, descend, &KeyVersion::create);
+      SortByFields(request, FieldsOf(*keys, point, &KeyVersion::create), keys);
       break;
     case SortTarget::kMod:
-      SortBy(keys, point, descend, &KeyVersion::mod);
+      SortByFields(request, FieldsOf(*keys, point, &KeyVersion::mod), keys);
       break;
-    case SortTarget::kValue: {
-      struct Valued {
-        const KeyRecord* key;
-        Buffer record;
-        std::string_view value;
-      };
-      std::vector<Valued> valued;
-      valued.reserve(keys->size());
-      for (const KeyRecord* key : *keys) {
-        MS_ASSIGN_OR_RETURN(Buffer record, read(ItemAt(key, point).version));
-        Record fields;
-        if (!DecodeRecord(record.view(), &fields)) {
-          return DataLoss("store: a record does not decode");
-        }
-        valued.push_back({key, std::move(record), fields.value});
-      }
-      std::stable_sort(valued.begin(), valued.end(), [&](const Valued& a, const Valued& b) {
-        return descend ? b.value < a.value : a.value < b.value;
-      });
-      std::ranges::transform(valued, keys->begin(), &Valued::key);
-      break;
-    }
+    case SortTarget::kValue:
+      return SortByValue(request, point, read, keys);
   }
   return absl::OkStatus();
 }

@@ -256,9 +256,10 @@ struct Selection {
   int64_t count = 0;
   bool more = false;
 };
-// A callback that reads the encoded key-value of a version. Select() calls it only to sort by
-// value.
-using RecordReader = std::function<StatusOr<Buffer>(const KeyVersion&)>;
+// A callback that sets records[i] to the encoded key-value of items[i]. Select() calls it only to sort
+// by value.
+using RecordReader =
+    std::function<Status(std::span<const RangeItem> items, std::span<Buffer> records)>;
 // Selects the keys of `request` from the given state. Defined in select.cc.
 // A long scan calls control.Check(), whose argument is the memory that Select() is about to allocate.
 // REQUIRES: request.revision has passed ReadView::CheckRevision().

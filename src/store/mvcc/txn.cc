@@ -175,7 +175,11 @@ RangeResult Store::Impl::RangeIn(Txn* txn, const RangeRequest& request) {
   if (!IsShort(*seen, request, options.txn_read_keys_max)) {
     return {.kvs = {}, .revision = seen->revision, .deferred = DeferRange(*txn, request)};
   }
-  const RecordReader read = [this](const KeyVersion& v) -> StatusOr<Buffer> { return Record(v); };
+  const RecordReader read = [this](std::span<const RangeItem> items, std::span<Buffer> records) {
+    std::ranges::transform(items, records.begin(),
+                           [this](const RangeItem& item) { return Record(item.version); });
+    return absl::OkStatus();
+  };
   StatusOr<Selection> selection = Select(*seen, request, read);
   MS_CHECK_MSG(selection.ok(), selection.status().ToString());
   const Revision point = seen->ReadPoint(request.revision);

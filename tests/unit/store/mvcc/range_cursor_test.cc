@@ -1,6 +1,10 @@
 // Tests how a RangeCursor divides a response into chunks, and the memory and the work that a range
 // may take.
 
+#include <set>
+#include <string>
+#include <utility>
+
 #include "base/common/limits.h"
 #include "store/mvcc/entries.h"
 #include "tests/unit/store/mvcc/heap_growth.h"
@@ -94,6 +98,28 @@ TEST_F(RangeCursorTest, SortingByValueReportsARecordThatDoesNotDecode) {
   Publish();
   Reopen();
   EXPECT_TRUE(absl::IsDataLoss(Sort(10, SortTarget::kValue).status()));
+}
+
+TEST_F(RangeCursorTest, SortsMoreValuesThanItReadsAtOnceAndKeepsTiesInKeyOrder) {
+  // The order of the writes is neither that of the keys nor that of the values.
+  constexpr int kKeys = 2500;
+  std::set<std::pair<std::string, std::string>> expected;
+  for (int i = 0; i < kKeys; ++i) {
+    const auto& [value, key] = *expected.emplace(std::to_string(i % 700), Key(i * 7 % kKeys)).first;
+    Put(key, value);
+  }
+  Reopen();
+  for (const int limit : {kKeys, 1500, 1}) {
+    StatusOr<ErrorOr<RangeCursor>> opened = Sort(kKeys, SortTarget::kValue, limit);
+    RangeCursor& cursor = *opened.value();
+    ASSERT_EQ(cursor.kv_count(), static_cast<size_t>(limit));
+    for (auto next = expected.begin(); !cursor.done(); ++next) {
+      const Buffer record = cursor.ReadOne().value();
+      Record fields;
+      ASSERT_TRUE(DecodeRecord(record.view(), &fields));
+      ASSERT_EQ(fields.key, next->second);
+    }
+  }
 }
 
 TEST_F(RangeCursorTest, ASmallReadNeedsNoBudget) {
