@@ -36,13 +36,14 @@ bool IsPlain(char c) {
 }  // namespace
 
 size_t PlainStringBytes(std::string_view text) {
-  // The loop over a block has no early exit, so that the compiler vectorizes it.
+  // The loop over a block has no early exit and no bounds check, so that the compiler vectorizes it.
   constexpr size_t kBlockBytes = 32;
   size_t at = 0;
   for (; at + kBlockBytes <= text.size(); at += kBlockBytes) {
     uint8_t plain = 0;
+    const char* const block = text.data() + at;
     for (size_t i = 0; i < kBlockBytes; ++i) {
-      plain = static_cast<uint8_t>(plain + (IsPlain(text[at + i]) ? 1 : 0));
+      plain = static_cast<uint8_t>(plain + (IsPlain(block[i]) ? 1 : 0));
     }
     if (plain != kBlockBytes) {
       break;
