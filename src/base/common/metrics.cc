@@ -41,11 +41,21 @@ std::string Number(double v) {
   return {text, std::to_chars(text, text + sizeof text, v == 0 ? 0 : v, format).ptr};
 }
 
-std::string Braced(const std::string& labels, const std::string& extra = {}) {
-  if (labels.empty() && extra.empty()) {
-    return {};
+// Appends the line of one sample. `bound` is the label "le" of a histogram's bucket, or is empty.
+void AppendSample(std::string_view name,
+                  std::string_view suffix,
+                  std::string_view labels,
+                  std::string_view bound,
+                  std::string_view value,
+                  std::string& out) {
+  out.append(name).append(suffix);
+  if (!bound.empty()) {
+    out.append("{").append(labels).append(labels.empty() ? "le=\"" : ",le=\"");
+    out.append(bound).append("\"}");
+  } else if (!labels.empty()) {
+    out.append("{").append(labels).append("}");
   }
-  return "{" + labels + (labels.empty() || extra.empty() ? "" : ",") + extra + "}";
+  out.append(" ").append(value).append("\n");
 }
 
 }  // namespace
@@ -152,19 +162,17 @@ std::string MetricRegistry::RenderText() const {
           below += h.buckets_[i].load(std::memory_order_relaxed);
           const double bound =
               i < h.bounds_.size() ? h.bounds_[i] : std::numeric_limits<double>::infinity();
-          out += fmt::format("{}_bucket{} {}\n", name,
-                             Braced(labels, "le=\"" + Number(bound) + "\""), below);
+          AppendSample(name, "_bucket", labels, Number(bound), fmt::format_int(below).c_str(), out);
         }
-        out += fmt::format("{}_sum{} {}\n{}_count{} {}\n", name, Braced(labels),
-                           Number(h.sum_.load(std::memory_order_relaxed)), name, Braced(labels),
-                           below);
+        AppendSample(name, "_sum", labels, {}, Number(h.sum_.load(std::memory_order_relaxed)), out);
+        AppendSample(name, "_count", labels, {}, fmt::format_int(below).c_str(), out);
         continue;
       }
       const double value = at.read      ? at.read()
                            : at.counter ? at.counter->value_.load()
                            : at.gauge   ? at.gauge->value_.load()
                                         : 0;
-      out += fmt::format("{}{} {}\n", name, Braced(labels), Number(value));
+      AppendSample(name, "", labels, {}, Number(value), out);
     }
   }
   return out;
