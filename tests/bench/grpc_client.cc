@@ -16,6 +16,7 @@
 #include <utility>
 
 #include "base/common/coding.h"
+#include "base/x509/key_exchanges.h"
 
 namespace mainstay::bench {
 namespace {
@@ -343,6 +344,11 @@ Client::Client(int port, const TlsFiles& tls, int connections) {
     SSL_CTX_set_read_ahead(tls_, 1);
     // This is the cipher that Go's clients prefer.
     SSL_CTX_set_ciphersuites(tls_, "TLS_AES_128_GCM_SHA256");
+    // Offer Go's key exchanges too. Otherwise the host's openssl.cnf decides what a handshake costs.
+    if (SSL_CTX_set1_groups_list(tls_, x509::kKeyExchanges) != 1) {
+      SSL_CTX_set1_groups_list(tls_, x509::kClassicalKeyExchanges);
+      ERR_clear_error();
+    }
     if (SSL_CTX_load_verify_locations(tls_, tls.ca.c_str(), nullptr) != 1 ||
         (!tls.cert.empty() &&
          (SSL_CTX_use_certificate_chain_file(tls_, tls.cert.c_str()) != 1 ||
