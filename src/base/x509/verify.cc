@@ -6,6 +6,7 @@
 #include <openssl/x509.h>
 
 #include <algorithm>
+#include <array>
 #include <deque>
 #include <map>
 #include <string_view>
@@ -15,6 +16,9 @@
 #include "fmt/ranges.h"
 
 #include "base/common/check.h"
+#include "base/common/coding.h"
+#include "base/common/mutex.h"
+#include "base/common/sha256.h"
 #include "base/common/time_text.h"
 #include "base/x509/constraints.h"
 #include "base/x509/names.h"
@@ -53,11 +57,8 @@ Verdict CheckAlone(const Fields& fields, std::optional<std::time_t> now) {
                   text(early ? fields.valid.begin : fields.valid.end)));
 }
 
-bool HasSigned(const Fields& issuer, const Fields& subject) {
+bool VerifySignature(const Fields& issuer, const Fields& subject) {
   const SignatureScheme& scheme = subject.scheme;
-  if (!issuer.key_is_usable || issuer.key_type != scheme.key_type) {
-    return false;
-  }
   const auto data = [](const std::string& bytes) {
     return reinterpret_cast<const unsigned char*>(bytes.data());
   };
@@ -75,6 +76,41 @@ bool HasSigned(const Fields& issuer, const Fields& subject) {
                               data(subject.signed_bytes), subject.signed_bytes.size()) == 1;
   ERR_clear_error();
   return ok;
+}
+
+// Remembers the signatures that have recently proved right, because a client presents the same
+// certificates on each connection. That fact depends only on the key, the signed bytes and the
+// signature. Dates, trust and revocation are not remembered. Thread-safe.
+class RightSignatures {
+ public:
+  // Returns the result of VerifySignature().
+  bool Verify(const Fields& issuer, const Fields& subject) {
+    // The first two parts are DER elements, which state their lengths, so no other three parts have
+    // the same concatenation. The signed bytes name the signature's algorithm.
+    std::string digest = Sha256Of(issuer.public_key + subject.signed_bytes + subject.signature);
+    const size_t slot = LoadLE<uint32_t>(digest.data()) % kSlots;
+    if (MutexLock lock(mu_); digests_[slot] == digest) {
+      return true;
+    }
+    if (!VerifySignature(issuer, subject)) {
+      return false;
+    }
+    MutexLock lock(mu_);
+    digests_[slot] = std::move(digest);
+    return true;
+  }
+
+ private:
+  static constexpr size_t kSlots = 1024;
+  Mutex mu_;
+  std::array<std::string, kSlots> digests_ ABSL_GUARDED_BY(mu_);
+};
+
+bool HasSigned(const Fields& issuer, const Fields& subject) {
+  // It is never destroyed, because other threads may be in a handshake while the process exits.
+  static auto* const right_signatures = new RightSignatures();
+  return issuer.key_is_usable && issuer.key_type == subject.scheme.key_type &&
+         right_signatures->Verify(issuer, subject);
 }
 
 bool IsSameCertificate(const Fields& a, const Fields& b) {

@@ -346,6 +346,18 @@ int SelectAlpn(SSL*,
   return SSL_TLSEXT_ERR_NOACK;
 }
 
+// The ClientHello callback. As with Go's server, a TLS 1.3 client gets one session ticket, and none
+// if it has not said that it can use one (section 4.2.9 of RFC 8446). Each ticket makes OpenSSL
+// decode the client's certificate again.
+int ChooseTicketCount(SSL* ssl, int*, void*) {
+  const unsigned char* modes = nullptr;
+  size_t size = 0;
+  const bool can_resume =
+      SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk_kex_modes, &modes, &size) == 1;
+  SSL_set_num_tickets(ssl, can_resume ? 1 : 0);
+  return SSL_CLIENT_HELLO_SUCCESS;
+}
+
 void RequireCertificate(SSL_CTX* ctx, const x509::Policy& policy) {
   SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
   SSL_CTX_set_cert_verify_callback(ctx, VerifyOtherEnd, nullptr);
@@ -380,6 +392,7 @@ Status BuildContext(TlsFactory::Side side, const TlsOptions& options, TlsFactory
     SSL_CTX_set_session_id_context(ctx, kSessionContext, sizeof kSessionContext - 1);
     SSL_CTX_set_options(ctx, SSL_OP_CIPHER_SERVER_PREFERENCE);
     SSL_CTX_set_alpn_select_cb(ctx, SelectAlpn, nullptr);
+    SSL_CTX_set_client_hello_cb(ctx, ChooseTicketCount, nullptr);
   }
   MS_RETURN_IF_ERROR(SetProtocol(ctx, options));
   if (!loaded.pair.chain.empty()) {
