@@ -13,6 +13,7 @@
 #include <future>
 #include <list>
 
+#include "base/common/go_text.h"
 #include "base/common/log.h"
 #include "base/common/mutex.h"
 #include "base/x509/files.h"
@@ -50,6 +51,14 @@ class TlsLog : public LogSink {
   std::vector<std::string> lines_ ABSL_GUARDED_BY(mu_);
 };
 
+// OpenSSL's message callback. It counts the session tickets that arrive in the int at `count`.
+void CountTickets(int, int, int type, const void* message, size_t, SSL*, void* count) {
+  if (type == SSL3_RT_HANDSHAKE &&
+      *static_cast<const unsigned char*>(message) == SSL3_MT_NEWSESSION_TICKET) {
+    ++*static_cast<int*>(count);
+  }
+}
+
 class TlsTest : public NetTest {
  protected:
   TlsTest() { Make("one"); }
@@ -73,7 +82,7 @@ class TlsTest : public NetTest {
     bool connected = false, resumed = false;
     std::shared_ptr<SSL_SESSION> session;
     std::string alpn, text, names, cipher;
-    int version = 0;
+    int version = 0, tickets = 0;
   };
   // Performs a TLS handshake and, unless ALPN selects HTTP/2, one request. If `own` is not empty,
   // the client presents the certificate `own`.cert from the test directory.
@@ -93,6 +102,8 @@ class TlsTest : public NetTest {
     SSL* ssl = SSL_new(ctx);
     SSL_set_options(ssl, client_options);
     SSL_set_session(ssl, resume);
+    SSL_set_msg_callback_arg(ssl, &out.tickets);
+    SSL_set_msg_callback(ssl, CountTickets);
     if (!alpn.empty()) {
       SSL_set_alpn_protos(ssl, reinterpret_cast<const unsigned char*>(alpn.data()),
                           static_cast<unsigned>(alpn.size()));
@@ -162,6 +173,12 @@ TEST_F(TlsTest, SurvivesAClientResetDuringAResponse) {
     setsockopt(socket.fd(), SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
   }
   EXPECT_TRUE(RoundTrip("").connected);
+}
+
+TEST_F(TlsTest, SendsOneSessionTicket) {
+  ServeTls({});
+  EXPECT_EQ(RoundTrip("", TLS1_2_VERSION).tickets, 1);
+  EXPECT_EQ(RoundTrip("", TLS1_3_VERSION).tickets, 1);
 }
 
 TEST_F(TlsTest, EnforcesTheMinimumVersion) {
@@ -238,6 +255,33 @@ TEST_F(ClientCertTest, RequiresACertificateFromTheTrustedCa) {
   stranger.Issue("alice", "alice", "DNS:alice.example", 0x1234);
   EXPECT_FALSE(Served("other/alice"));
   EXPECT_FALSE(RoundTrip("", TLS1_2_VERSION, "other/alice").connected);
+}
+
+TEST_F(ClientCertTest, AVerifiedSignatureCountsOnlyForItsCertificateAndItsCa) {
+  ServeTls({.ca_file = authority.ca_file()});
+  EXPECT_TRUE(Served("alice"));
+
+  // Change one bit of the signature, and then one of the signed serial number.
+  const auto pair =
+      x509::ParseKeyPair(*x509::ReadFile(dir + "/alice.cert"), *x509::ReadFile(dir + "/alice.key"));
+  ASSERT_TRUE(pair.ok());
+  std::filesystem::copy_file(dir + "/alice.key", dir + "/changed.key");
+  unsigned char* bytes = nullptr;
+  const auto size = static_cast<size_t>(i2d_X509(pair->chain[0].get(), &bytes));
+  const std::string der(reinterpret_cast<const char*>(bytes), size);
+  OPENSSL_free(bytes);
+  for (const size_t at : {size - 1, der.find("\x12\x34")}) {
+    std::string changed = der;
+    changed.at(at) ^= 1;
+    std::ofstream(dir + "/changed.cert") << "-----BEGIN CERTIFICATE-----\n"
+                                         << ToBase64(changed) << "\n-----END CERTIFICATE-----\n";
+    EXPECT_FALSE(Served("changed"));
+  }
+  EXPECT_TRUE(log.HasLine("certificate signed by unknown authority"));
+
+  const Authority namesake(Subdirectory("other"));
+  ServeTls({.ca_file = namesake.ca_file()});
+  EXPECT_FALSE(Served("alice"));
 }
 
 TEST_F(ClientCertTest, TrustedCaFileAloneRequiresACertificate) {
