@@ -7,8 +7,8 @@ import collections
 import dataclasses
 import xml.dom.minidom
 
-from tests.bench.scale import chart, pages, steady, verdict
-from tests.bench.scale.plan import SAMPLE_S, STEADY, Plan
+from tests.bench.scale import chart, largest, pages, steady, threads, verdict
+from tests.bench.scale.plan import LARGEST, SAMPLE_S, STEADY, Plan
 from tests.harness import TestCase, main
 
 PLAN = Plan(nodes=100_000, size=1, values=0.1, rate=0.1, clock=1.6)
@@ -91,6 +91,43 @@ class VerdictTest(TestCase):
             for sample in run['sample']:
                 sample['members'][0][field] = growth * sample['minute']
             self.assertIn(reason, verdict.failures(run))
+
+
+class LargestTest(TestCase):
+    def good_run(self):
+        run = good_run()
+        run['conditions'][0]['plan']['kind'] = LARGEST
+        run['incident'] = [
+            {'name': name, 'minute': 1 + i, 'seconds': 30} for i, name in enumerate(largest.STEPS)
+        ]
+        run['sample'][0]['members'].append({'in_use': 32e9})
+        return run
+
+    def test_only_the_election_may_delay_a_write(self):
+        run = self.good_run()
+        run['renewal'][7 * 12 - 2].update(seconds=3)
+        result = largest.summary(run)
+        self.assertIsNone(result['failure'])
+        self.assertEqual(result['figures']['Slowest leader-election write (election), ms'], 3000)
+        run['renewal'][8 * 12 - 2].update(seconds=1.1)
+        self.assertIn('waited too long', largest.summary(run)['failure'])
+
+    def test_every_member_is_held_to_the_promise(self):
+        for change, reason in (
+            ({'memory': 3.1e9}, 'a member used too much memory'),
+            ({'in_use': 31e9}, 'the store was too small'),
+        ):
+            run = self.good_run()
+            run['sample'][0]['members'][1].update(change)
+            self.assertEqual(largest.summary(run)['failure'], f'The reasons: {reason}.')
+
+    def test_the_busiest_thread_comes_first(self):
+        seconds = {'raft': 0.01, 'peer': 0.02, 'timer': 0.0001}
+        run = {'writes': [{'count': 1000, 'seconds': 1, 'cpu_seconds': 1, 'threads': seconds}]}
+        figures = list(threads.summary(run)['figures'].items())
+        self.assertEqual(
+            [(name.split('`')[1], cost) for name, cost in figures[2:]], [('peer', 20), ('raft', 10)]
+        )
 
 
 def steady_run(size=1):

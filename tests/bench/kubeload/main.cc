@@ -40,6 +40,7 @@ constexpr char kUsage[] = R"(usage: kubeload [--NAME=VALUE]...
   --ports=2379             the members' client ports on 127.0.0.1, separated by commas
   --ca= --cert= --key=     the files for mutual TLS
   --preload=1              1 first writes the cluster's objects; the store must be empty
+  --in-flight=128          the unfinished writes of the preload, the history and the updates
   --pause=0                1 then prints "preloaded", and waits for a line of its standard input
   --history=0              then writes this many seconds of the load as fast as possible
   --updates=0              or updates random pods this many times; needs --seconds=0
@@ -56,7 +57,6 @@ The command prints "ready" before the measurement and a JSON object after it. Ea
 waits for a line or the end of its standard input. It exits with status 3 if anything was lost.
 )";
 
-constexpr int kPreloadInFlight = 128;
 // The longest wait for a response or an event after the last request has been sent.
 constexpr auto kPatience = 30s;
 constexpr auto kPatiencePerPod = 200us;  // A list of all pods may be running.
@@ -68,6 +68,7 @@ struct Options {
   std::vector<int> ports = {2379};
   TlsFiles tls;
   bool preload = true;
+  int in_flight = 128;
   bool pause = false;
   double history = 0;
   int64_t updates = 0;
@@ -103,6 +104,7 @@ std::optional<Options> ParseOptions(int argc, char** argv) {
                            {"cert", &o.tls.cert},
                            {"key", &o.tls.key},
                            {"preload", &o.preload},
+                           {"in-flight", &o.in_flight},
                            {"pause", &o.pause},
                            {"history", &o.history},
                            {"updates", &o.updates},
@@ -261,7 +263,7 @@ class Run {
         request.ttl += (Clock::now() - events_begin) / events * (o_.mix.events - events) / 1s;
       }
       // Events that overtake the grant of their lease are attached to the previous lease.
-      const int in_flight = request.companions.empty() ? kPreloadInFlight : o_.mix.api_servers;
+      const int in_flight = request.companions.empty() ? o_.in_flight : o_.mix.api_servers;
       store_.Send(std::move(request), Clock::now());
       await(in_flight);
     };

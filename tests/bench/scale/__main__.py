@@ -21,7 +21,7 @@ from tests.harness.prepare import build_preset, prepare, run_or_exit
 
 from . import pages, verdict
 from .pages import ETCD, OURS
-from .plan import ALONE, INCIDENTS, PROFILES, STEADY, Plan
+from .plan import ALONE, INCIDENTS, LARGEST, PROFILES, STEADY, THREADS, Plan
 from .run import replay
 
 QUICK = Plan(nodes=10_000, size=0.1, values=0.1, rate=1, clock=18)
@@ -30,6 +30,8 @@ DEFAULTS = {
     INCIDENTS: {'nodes': 100_000, 'values': 0.02, 'rate': 0.1, 'minutes': 0},
     STEADY: {'nodes': 5_000, 'values': 1, 'rate': 1, 'minutes': 16},
     ALONE: {'nodes': 100_000, 'values': 0.02, 'rate': 1, 'minutes': 1},
+    LARGEST: {'nodes': 100_000, 'values': 1, 'rate': 0.1, 'turnover': 0.1, 'minutes': 21},
+    THREADS: {'nodes': 100_000, 'size': 0.003, 'values': 1, 'rate': 1, 'minutes': 50},
 }
 TXN_OPERATIONS_MAX = 128
 
@@ -40,16 +42,21 @@ def parse_options():
     for kind, what in (
         (STEADY, 'run without incidents, by default 5,000 nodes without factors for 16 minutes'),
         (ALONE, 'time the compaction of --minutes of history (default: 1) on a single member'),
+        (LARGEST, 'maintain a store of 32 GB, which includes --minutes of history (default: 21)'),
+        (THREADS, "measure the leader's threads during --minutes of writes (default: 50)"),
     ):
         kinds.add_argument(f'--{kind}', dest='kind', action='store_const', const=kind, help=what)
-    parser.set_defaults(kind=INCIDENTS, size=1, clock=1, turnover=1)
+    parser.set_defaults(kind=INCIDENTS, clock=1)
     parser.add_argument('--nodes', type=int, choices=PROFILES, help='the profile (default: 100000)')
     for name, what in (
-        ('size', 'number of objects (default: 1)'),
-        ('values', 'size of the values (default: 0.02)'),
-        ('rate', 'rate of requests (default: 0.1, or 1 with --alone)'),
+        ('size', 'number of objects (default: 1, or 0.003 with --threads)'),
+        ('values', 'size of the values (default: 0.02 with incidents or --alone, else 1)'),
+        ('rate', 'rate of requests (default: 0.1 with incidents or --largest, else 1)'),
         ('clock', 'speed of expiry, compactions and lists (default: 1)'),
-        ('turnover', 'number of Events that expire and are replaced (default: 1)'),
+        (
+            'turnover',
+            'number of Events that expire and are replaced (default: 1, or 0.1 with --largest)',
+        ),
     ):
         parser.add_argument(f'--{name}', type=float, help=f'the factor for the {what}')
     parser.add_argument(
@@ -86,11 +93,13 @@ def parse_options():
         ),
     )
     options = parser.parse_args()
-    for name, default in DEFAULTS[options.kind].items():
+    for name, default in ({'size': 1, 'turnover': 1} | DEFAULTS[options.kind]).items():
         if getattr(options, name) is None:
             setattr(options, name, default)
     if options.only == ETCD and not options.etcd:
         parser.error('--only etcd needs --etcd BINARY')
+    if options.etcd and options.kind in (LARGEST, THREADS):
+        parser.error(f'--{options.kind} measures only {OURS}')
     if min(options.size, options.values, options.rate) <= 0 or not 0 < options.turnover <= 1:
         parser.error('the factors must be positive, and --turnover must be at most 1')
     if not 1 <= options.turnover * options.clock / options.rate <= TXN_OPERATIONS_MAX:
@@ -102,9 +111,9 @@ def parse_options():
 
 def measure(options, binary, plan, records):
     records.path.parent.mkdir(parents=True, exist_ok=True)
-    if (free := shutil.disk_usage(options.out).free) < plan.disk_bytes():
+    if (free := shutil.disk_usage(options.out).free) < plan.free_bytes_needed():
         sys.exit(
-            f'the run may need {plan.disk_bytes() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; '
+            f'the run may need {plan.free_bytes_needed() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; '
             'change --out, or lower --values'
         )
     say(f'{plan}\nThe logs and the results go to {records.path.parent}.')

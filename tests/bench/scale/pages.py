@@ -11,8 +11,8 @@ import textwrap
 from tests.bench import report
 from tests.harness import ROOT
 
-from . import chart, steady, verdict
-from .plan import ALONE, INCIDENTS, STEADY, Plan
+from . import chart, largest, steady, threads, verdict
+from .plan import ALONE, INCIDENTS, LARGEST, STEADY, THREADS, Plan
 
 OURS, ETCD = 'Mainstay', 'etcd'
 RESULTS = ROOT / 'tests/bench/scale/results.json'
@@ -24,7 +24,13 @@ def result_of(run):
     """Returns the conditions of a run, and what the page shows of it."""
     start = run['conditions'][0]
     result = {name: start[name] for name in ('version', 'date', 'machine', 'plan')}
-    summarize = {STEADY: steady.summary, INCIDENTS: verdict.summary, ALONE: _capacity}
+    summarize = {
+        STEADY: steady.summary,
+        INCIDENTS: verdict.summary,
+        ALONE: _capacity,
+        LARGEST: largest.summary,
+        THREADS: threads.summary,
+    }
     return result | summarize[start['plan']['kind']](run)
 
 

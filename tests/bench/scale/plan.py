@@ -9,8 +9,9 @@ PROFILES = {
     30_000: (600_000, 300, 5),
     100_000: (900_000, 500, 5),
 }
-# The kinds of runs: with faults and maintenance, without them, and one member's compaction.
-INCIDENTS, STEADY, ALONE = 'incidents', 'steady', 'alone'
+# The kinds of runs: with faults and maintenance, without them, one member's compaction, the
+# maintenance of the largest store, and the leader's threads under as many writes as it takes.
+INCIDENTS, STEADY, ALONE, LARGEST, THREADS = 'incidents', 'steady', 'alone', 'largest', 'threads'
 EVENT_TTL_S, COMPACTION_S, LIST_S, SAMPLE_S = 3660, 300, 375, 5
 EVENTS_PER_POD, WRITES_PER_POD, WRITES_PER_NODE_SECOND = 5, 20.4, 0.103
 MEAN_WRITE_BYTES = 4200
@@ -64,11 +65,13 @@ class Plan:
 
     def sentence(self):
         """Returns the load and its scale factors for a page."""
-        load = (
-            f'It holds the history of {60 * self.minutes * self.writes_per_second:,.0f} writes'
-            if self.kind == ALONE
-            else f'It gets {self.writes_per_second:,.0f} writes a second'
-        )
+        writes = f'{60 * self.minutes * self.writes_per_second:,.0f} writes'
+        paced = f'gets {self.writes_per_second:,.0f} writes a second'
+        load = {
+            ALONE: f'It holds the history of {writes}',
+            LARGEST: f'It holds the history of {writes}, and {paced}',
+            THREADS: f'It gets {writes} as fast as it takes them',
+        }.get(self.kind, f'It {paced}')
         cut = f'\n**Values have only {100 * self.values:g}% of their real size.**'
         return (
             f'The store has {self.size * self.nodes:,.0f} nodes, {self.pods:,} pods and '
@@ -84,6 +87,11 @@ class Plan:
         value_bytes = self.values * (20_000 * self.pods + 500 * self.events + history)
         member_bytes = 1e9 + 2 * (350 * self.keys + value_bytes)
         return 3 * member_bytes
+
+    def free_bytes_needed(self):
+        """Returns the disk space without which a run does not begin."""
+        # That run has a known size, and would fit on few disks if nothing compressed.
+        return self.size * 60e9 if self.kind == LARGEST else self.disk_bytes()
 
     def kubeload_flags(self):
         # Fewer writes and a shorter TTL must sustain the same number of Events, so one write

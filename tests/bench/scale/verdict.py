@@ -68,7 +68,7 @@ def renewals_by_phase(run):
     Those that overlap the election count only there.
     """
     phases = {incident['name']: [span(incident)] for incident in run['incident']}
-    phases['compaction'] = compactions(run)
+    phases.setdefault('compaction', []).extend(compactions(run))
     # In a steady state, as many Events are created as expire.
     phases['mass expiry'] = [
         (before['minute'], after['minute'])
@@ -94,7 +94,7 @@ def _p99(renewals):
     return sorted(renewal['seconds'] for renewal in renewals)[len(renewals) * 99 // 100]
 
 
-def _rate(run):
+def rate(run):
     return (
         sum(sample['load']['writes'] for sample in run['sample'][:-1])
         / run['sample'][-2]['load']['seconds']
@@ -114,7 +114,7 @@ def failures(run):
     found = {
         'kubeload met an error, a lost write or a wrong event': run['end'][0]['load_status'] != 0,
         'the run ended before the leases had expired': plan.minutes < plan.full_minutes,
-        'the load did not reach its rate': _rate(run) < 0.95 * plan.writes_per_second,
+        'the load did not reach its rate': rate(run) < 0.95 * plan.writes_per_second,
         'an incident is missing': 'backup' not in incidents,
         'the stopped follower needed a snapshot': incidents.get('catch-up', {}).get('snapshot'),
         'a leader-election write failed': any(renewal['error'] for renewal in renewals),
@@ -146,7 +146,7 @@ def summary(run):
     reasons, peaks = failures(run), series(run)
     figures = {
         'Minutes measured': samples[-1]['minute'],
-        'Writes/s': _rate(run),
+        'Writes/s': rate(run),
         'Leader-election writes outside the election': len(renewals),
         'Those that failed': sum(bool(renewal['error']) for renewal in renewals),
         'The slowest of them, ms': 1000 * max(renewal['seconds'] for renewal in renewals),
@@ -213,7 +213,7 @@ def report(run):
     return '\n'.join(
         [
             str(Plan(**run['conditions'][0]['plan'])),
-            f'{last["minute"]:.0f} minutes at {_rate(run):,.0f} writes a second',
+            f'{last["minute"]:.0f} minutes at {rate(run):,.0f} writes a second',
             '',
             '| Phase | Duration, s | Leader-election writes | Failed | p99, ms | Longest, ms |',
             '|---' * 6 + '|',

@@ -24,6 +24,8 @@ FLOODS = {
     '20 × 500 point reads': {'work': 'get', 'connections': 20, 'streams': 500, **TEN_MB},
     '20 × 5 lists of 10 MB': {'work': 'list', 'connections': 20, 'streams': 5, **TEN_MB},
 }
+# Writes must outlast the flushes and checkpoints that they cause.
+SECONDS_BY_WORK = {'put': 15}
 MEMORY_FLOODS = FLOODS | {
     '30 × 10 puts of 1 MB': {
         'work': 'put',
@@ -54,8 +56,10 @@ def prepare_flood(candidate, server, flood):
     if flood['work'] != 'put':
         server.load(**flags | {'work': 'fill'})
 
-    def run(drain):
-        result = server.load(may_fail=True, drain=drain, seconds=candidate.seconds(2), **flags)
+    def run(drain, seconds=2):
+        result = server.load(
+            may_fail=True, drain=drain, seconds=candidate.seconds(seconds), **flags
+        )
         return (result['requests'] - result['failed']) / result['seconds']
 
     return run
@@ -66,7 +70,7 @@ def beside_quiet_client(candidate, name):
         flood = prepare_flood(candidate, server, FLOODS[name])
         candidate.settle(server)
         with quiet_client(server) as quiet:
-            accepted = flood(drain=1)
+            accepted = flood(drain=1, seconds=SECONDS_BY_WORK.get(FLOODS[name]['work'], 2))
         yield (
             f'Flood of {name}',
             {

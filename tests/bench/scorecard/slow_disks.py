@@ -16,6 +16,8 @@ DELAY_SECONDS = 1.5
 REQUESTS_PER_SECOND = 20  # Of reads, and also of writes.
 PODS_PER_SECOND = 100
 POD_BYTES = 14_000
+# The light load writes WAL_BYTES_LEFT in about ten seconds.
+WAL_SEGMENT_BYTES, WAL_BYTES_LEFT, FILLER_BYTES = 64_000_000, 150_000, 5000
 LEASES = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/'
 
 
@@ -79,12 +81,32 @@ def paced_requests(server, member, seconds, with_pods):
     return figures | {'Failed requests': sum(report['failed'] for report in reports.values())}
 
 
+def fill_wal_segment(server):
+    """Writes until the first segment of every member's WAL is nearly full."""
+
+    def bytes_left():
+        written = (member.metric('etcd_disk_wal_write_bytes_total') for member in server.members)
+        return WAL_SEGMENT_BYTES - max(written)
+
+    while (keys := int(bytes_left() - WAL_BYTES_LEFT) // (2 * FILLER_BYTES)) > 0:
+        server.load(work='fill', keys=keys, value_bytes=FILLER_BYTES, noise=1, prefix='/filler/')
+
+
+def newest_segments(server):
+    return [member.wal_segments()[-1] for member in server.members]
+
+
 def slow_disks(candidate, load, only_leader, seconds, delay_seconds=DELAY_SECONDS, with_pods=False):
     kube = find_kube(candidate.options)
     with Server(candidate.bench, candidate.binary, members=3, tls=True) as server:
         delay = SyncDelay(server.start)
         with control_plane(kube, server) as leaders:
+            # A shortened trial would end before the segment is full.
+            crosses = not only_leader and candidate.options.scale >= 1
+            if crosses:
+                fill_wal_segment(server)
             candidate.settle(server)
+            segments = newest_segments(server)
             *followers, leader = sorted(server.members, key=lambda member: member.is_leader())
             slow = [leader] if only_leader else server.members
             changes = leader_changes(server)
@@ -93,6 +115,8 @@ def slow_disks(candidate, load, only_leader, seconds, delay_seconds=DELAY_SECOND
                     server, followers[0], candidate.seconds(seconds), with_pods
                 )
             assert delay.delayed == set(slow), 'a slow member has not synced'
+            if crosses and set(segments) & set(newest_segments(server)):
+                raise RuntimeError('a member has not begun a new WAL segment')
             figures['Changes of the Raft leader'] = leader_changes(server) - changes
             figures['Kubernetes leaders lost, of 2'] = sum(map(lost_leadership, leaders))
         yield load, figures
