@@ -93,9 +93,13 @@ def _keys_at(member, at):
     if status != 200:
         assert 'has been compacted' in body, body
         return 'compacted'
+    return with_hashed_values(response.get('kvs', []))
+
+
+def with_hashed_values(kvs):
+    """Returns the key-values of a JSON response with a short hash in place of each value."""
     return [
-        kv | {'value': hashlib.sha256(kv.get('value', '').encode()).hexdigest()[:16]}
-        for kv in response.get('kvs', [])
+        kv | {'value': hashlib.sha256(kv.get('value', '').encode()).hexdigest()[:16]} for kv in kvs
     ]
 
 

@@ -14,9 +14,9 @@ import tarfile
 import tempfile
 
 from tests.harness import ROOT
-from tests.harness.backups import BackupCluster
+from tests.harness.backups import BackupCluster, metric
 from tests.harness.member_state import membership
-from tests.harness.process import set_bin_dir
+from tests.harness.process import set_bin_dir, wait_until
 from tests.harness.stored_data import SOCKET_PEER_FLAGS, prefix_quotas, write_with_backups
 
 HOST_NAME = 'fixture'
@@ -41,6 +41,8 @@ def write_cluster(server, out, encrypted):
         change_members(member)
         member.ctl('quota', 'set', '/app/', '--keys=100')
         in_backup, latest = write_with_backups(cluster, member)
+        last = len(latest['revisions'])
+        wait_until(lambda: metric(member, 'index_revision') >= last, member.log)
         contents = {
             'in_backup': in_backup,
             'latest': latest,
@@ -70,6 +72,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('bin', type=pathlib.Path, help="the directory of this version's programs")
     parser.add_argument('server', type=pathlib.Path, help='the `mainstay` that writes the data')
+    parser.add_argument('name', help='the name of the fixture, such as format6')
     args = parser.parse_args()
     if socket.gethostname() != HOST_NAME:
         # RocksDB records the host name in its table files.
@@ -81,8 +84,7 @@ def main():
         work = pathlib.Path(work)
         write_cluster(args.server.resolve(), work / 'plain', encrypted=False)
         write_cluster(args.server.resolve(), work / 'encrypted', encrypted=True)
-        number = (work / 'plain/data/member/member.id').read_text().split()[1]
-        path = ROOT / f'tests/integration/disk/format{number}.tar.xz'
+        path = ROOT / f'tests/integration/disk/{args.name}.tar.xz'
         with tarfile.open(path, 'x:xz', preset=1) as archive:
             for name in 'plain', 'encrypted':
                 archive.add(work / name, name, filter=without_owner)
