@@ -1,5 +1,6 @@
-// Lets a Buffer carry the zstd frame of its bytes as its Buffer::annex(). A Raft entry is thus
-// compressed once, and the peer transport and the WAL of every member use that frame.
+// Lets a Buffer carry the zstd frame of its bytes in its Buffer::annex(). A Raft entry is thus
+// compressed once, and the peer transport and the WAL of every member use that frame. The annex is
+// a zero byte and the frame, which is the form that the peer transport sends without a copy.
 //
 // Invariants  I1 An attached frame has no dictionary, and is smaller than the bytes.
 // Sources     Decision D205.
@@ -17,6 +18,9 @@
 #include "base/compress/codec.h"
 
 namespace mainstay::compress {
+
+// Returns the frame that is attached to `plain`, or nothing. The view lives as long as `plain`.
+std::string_view AttachedFrame(const Buffer& plain);
 
 class FrameAttacher {
  public:

@@ -13,6 +13,11 @@ namespace {
 // like this, because a zstd frame begins with the byte 0x28.
 constexpr std::string_view kEscape("\0\1", 2);
 
+// A payload that shares its entry's memory keeps all of it alive, while a connection counts only
+// the payload. A payload is therefore copied if its entry is more than this many times as large.
+constexpr size_t kSharedRatioMax = 4;
+static_assert(kSharedRatioMax <= kExpansionMax);
+
 // Other messages, such as MsgReadIndex, use `entries` only for a short request context.
 bool CarriesLogEntries(const raft::Message& message) {
   return !message.entries.empty() &&
@@ -22,15 +27,17 @@ bool CarriesLogEntries(const raft::Message& message) {
 }  // namespace
 
 Buffer PayloadOf(const Buffer& plain) {
-  const std::string_view frame = plain.annex();
-  if (frame.empty()) {
+  const std::string_view annex = plain.annex();
+  if (annex.empty()) {
     return VerbatimPayloadOf(plain);
   }
+  if (annex.size() * kSharedRatioMax >= plain.size()) {
+    return plain.Within(annex);
+  }
   // Pad the payload with more leading zeros if it would otherwise expand too much (invariant I2).
-  const size_t size =
-      std::max(1 + frame.size(), (plain.size() + kExpansionMax - 1) / kExpansionMax);
+  const size_t size = std::max(annex.size(), (plain.size() + kExpansionMax - 1) / kExpansionMax);
   MutableBuffer payload(size);
-  std::ranges::copy(frame, std::fill_n(payload.data(), size - frame.size(), '\0'));
+  std::ranges::copy(annex, std::fill_n(payload.data(), size - annex.size(), '\0'));
   return std::move(payload).Finish(size);
 }
 

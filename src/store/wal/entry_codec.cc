@@ -19,8 +19,8 @@ std::string_view EntryEncoder::FrameOf(const Buffer& plain) {
   if (!compresses_ || plain.size() < kCompressedEntryBytesMin) {
     return {};
   }
-  if (!plain.annex().empty()) {
-    return plain.annex();
+  if (const std::string_view attached = compress::AttachedFrame(plain); !attached.empty()) {
+    return attached;
   }
   compressed_.clear();
   if (backoff_.ShouldTry()) {
