@@ -122,12 +122,14 @@ class ApiServer(Api):
                 *flags,
             ],
             env=os.environ | dict(zip(('ETCD_CA', 'ETCD_CERT', 'ETCD_KEY'), tls, strict=False)),
-            stdout=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
             process_group=0,
         )
         with contextlib.ExitStack() as on_failure:
             on_failure.callback(self.close)
-            assert self._script.wait() == 0, 'kube-apiserver did not become ready'
+            output = self._script.communicate()[0]
+            assert self._script.returncode == 0, 'kube-apiserver did not become ready'
+            self.pid = int(output)
             super().__init__(work, port)
             on_failure.pop_all()
 

@@ -21,7 +21,7 @@ from tests.bench.servers import Bench, common_options, is_mainstay, machine, say
 from tests.harness import ROOT, golang
 from tests.harness.prepare import build_preset, prepare, run_or_exit
 
-from . import cluster, floods, growth, interfaces, pages, reads, slow_disks, tool_rows, writes
+from . import cluster, floods, gets, growth, interfaces, pages, reads, slow_disks, tool_rows, writes
 from .candidate import Candidate
 from .figures import ETCD, KILLED, OURS
 
@@ -31,6 +31,7 @@ PARTS = {
     'lists': reads.LISTS,
     'large': [reads.large_store, reads.defragmentation],
     'apiserver': [reads.api_server_start],
+    'gets': gets.TRIALS,
     'floods': floods.BESIDE_QUIET_CLIENT,
     'container': floods.IN_CONTAINER,
     'idle': [cluster.idle],
@@ -208,6 +209,12 @@ def parse_options():
         type=pathlib.Path,
         help='the directory of kube-apiserver (default: install it)',
     )
+    parser.add_argument(
+        '--newest-kube',
+        metavar='DIR',
+        type=pathlib.Path,
+        help='the same for the part gets, which needs version 1.38 or later (default: build it)',
+    )
     common_options(parser)
     options = parser.parse_intermixed_args()
     if unknown := set(options.only) - set(PARTS):
@@ -228,6 +235,8 @@ def main():
     results = json.loads(path.read_text()) if path.exists() else {}
     if not options.report:
         servers = find_servers(options)
+        if 'gets' in options.only and not options.newest_kube:
+            options.newest_kube = prepare('building kube-apiserver', gets.build_api_server)
         # A host's OpenSSL settings can select a slower key exchange, and etcd ignores them.
         os.environ['OPENSSL_CONF'] = os.devnull
         path.parent.mkdir(parents=True, exist_ok=True)
