@@ -154,15 +154,7 @@ void StoreJobs::Tick(MonoTime now) {
         "failed to free disk space; delete keys and compact, or enlarge the disk",
         [this](Canceled& canceled) { return CollectForSpace(canceled); });
   }
-  // Garbage collect the value log when its garbage reaches half the size of the live data. A lower
-  // threshold would save disk space, but copy the live values more often. During a compaction,
-  // raise the threshold to three quarters. Collecting earlier would needlessly copy values that the
-  // compaction is about to delete.
-  const auto stored = static_cast<int64_t>(stores_.backend()->ValueLogBytes());
-  const int64_t live = store_.published_record_bytes();
-  // The minimum keeps a small store from being rewritten again and again for a few bytes.
-  if (stored - live >=
-      std::max(c_.options.garbage_bytes_min, live / 4 * (store_.published_compacting() ? 3 : 2))) {
+  if (IsCollectionDue()) {
     StartBackgroundJob(next_garbage_collection_, now, "failed to garbage collect the value log",
                        [this](Canceled& canceled) {
                          // Rewrite only segments with a lot of garbage, to copy little.
@@ -170,6 +162,22 @@ void StoreJobs::Tick(MonoTime now) {
                                                      WorkControl(canceled));
                        });
   }
+}
+
+bool StoreJobs::IsCollectionDue() {
+  const auto stored = static_cast<int64_t>(stores_.backend()->ValueLogBytes());
+  const int64_t live = store_.published_record_bytes();
+  // A collection during a compaction would copy values that are about to become garbage, so it
+  // waits. That takes no further space, except for new writes. Without a limit on those,
+  // compactions that follow each other without a pause would let the value log grow forever.
+  const bool compacting = store_.published_compacting();
+  stored_before_compaction_ = compacting ? std::min(stored_before_compaction_, stored) : stored;
+  if (compacting && stored - stored_before_compaction_ <= stored_before_compaction_ / 8) {
+    return false;
+  }
+  // A lower share would save disk space, but copy the live values more often. The minimum keeps a
+  // small store from being rewritten again and again for a few bytes.
+  return stored - live >= std::max(c_.options.garbage_bytes_min, live / 2);
 }
 
 // Space now matters more than the cost of copying, so `everything` also rewrites the segments with

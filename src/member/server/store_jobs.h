@@ -73,6 +73,8 @@ class StoreJobs {
                           MonoTime now,
                           std::string_view failure,
                           absl::AnyInvocable<Status(Canceled&)> work);
+  // Returns true if the value log has enough garbage for an ordinary collection. Tick() calls it.
+  bool IsCollectionDue();
   // Frees all garbage of the store, as DiskState::collecting requests.
   Status CollectForSpace(Canceled& canceled);
   Reply HashFailed(const Status& status) const;
@@ -94,6 +96,8 @@ class StoreJobs {
   // The earliest times at which the two background jobs may start again. While a job is running,
   // its time is kNever, which prevents a second start.
   std::atomic<MonoTime> next_index_checkpoint_{MonoTime(0)}, next_garbage_collection_{MonoTime(0)};
+  // The smallest size of the value log since Tick() last saw no compaction.
+  int64_t stored_before_compaction_ = INT64_MAX;
   Mutex mu_;
   std::shared_ptr<Canceled> canceled_ ABSL_GUARDED_BY(mu_) = std::make_shared<Canceled>(false);
   // The number of installed snapshots (SharedState::installs) at the last FollowStore() call. If

@@ -72,7 +72,9 @@ class InterruptedBackend : public testing::FileBackend {
     was_canceled = !job.control.Check().ok();
     return was_canceled ? absl::CancelledError() : absl::OkStatus();
   }
+  uint64_t ValueLogBytes() const override { return value_log_bytes; }
   bool was_canceled = false;
+  uint64_t value_log_bytes = 0;
 
  private:
   const std::function<void()> meanwhile_;
@@ -230,6 +232,36 @@ TEST_F(MemberComponentsTest, JobRestartsWhenItsStoreIsReplaced) {
   EXPECT_FALSE(next->was_canceled);
   EXPECT_EQ(collections_of_next, 1);
   EXPECT_EQ(Outcome(), Error::kOk);
+}
+
+TEST_F(MemberComponentsTest, CollectionWaitsForACompactionUnlessWritesEnlargeTheValueLog) {
+  options_.garbage_bytes_min = 100;
+  const std::shared_ptr<backend::Backend> memory = stores_.backend();
+  const auto publish = [&] {
+    ASSERT_EQ(memory->Write(batch_, {}), Status());
+    batch_.Clear();
+    store_->Publish([](auto&&) {});
+  };
+  ASSERT_EQ(store_->Compact(1, batch_), Error::kOk);
+  publish();
+  int collections = 0;
+  const auto files = std::make_shared<InterruptedBackend>(disk_, [&] { ++collections; });
+  stores_.Replace("files", files, nullptr, nullptr);
+  StoreJobs jobs(context_, stores_, *store_);
+  const auto collects_at = [&](uint64_t bytes) {
+    files->value_log_bytes = bytes;
+    jobs.Tick(clock_.Now());
+    pool_.Run();
+    return std::exchange(collections, 0) > 0;
+  };
+  EXPECT_FALSE(collects_at(8000));
+  EXPECT_FALSE(collects_at(9000));
+  EXPECT_TRUE(collects_at(9001));
+  EXPECT_FALSE(collects_at(800));
+  while (store_->CompactSome(batch_)) {
+    publish();
+  }
+  EXPECT_TRUE(collects_at(800));
 }
 
 TEST_F(MemberComponentsTest, JobsFailWhenTheStoreBecomesFaulty) {
