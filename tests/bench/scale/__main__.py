@@ -30,7 +30,7 @@ DEFAULTS = {
     INCIDENTS: {'nodes': 100_000, 'values': 0.02, 'rate': 0.1, 'minutes': 0},
     STEADY: {'nodes': 5_000, 'values': 1, 'rate': 1, 'minutes': 16},
     ALONE: {'nodes': 100_000, 'values': 0.02, 'rate': 1, 'minutes': 1},
-    LARGEST: {'nodes': 100_000, 'values': 1, 'rate': 0.1, 'turnover': 0.1, 'minutes': 21},
+    LARGEST: {'nodes': 100_000, 'values': 1, 'rate': 0.025, 'turnover': 0.025, 'minutes': 80},
     THREADS: {'nodes': 100_000, 'size': 0.003, 'values': 1, 'rate': 1, 'minutes': 50},
 }
 TXN_OPERATIONS_MAX = 128
@@ -42,7 +42,7 @@ def parse_options():
     for kind, what in (
         (STEADY, 'run without incidents, by default 5,000 nodes without factors for 16 minutes'),
         (ALONE, 'time the compaction of --minutes of history (default: 1) on a single member'),
-        (LARGEST, 'maintain a store of 32 GB, which includes --minutes of history (default: 21)'),
+        (LARGEST, 'maintain a store of 32 GB, which includes --minutes of history (default: 80)'),
         (THREADS, "measure the leader's threads during --minutes of writes (default: 50)"),
     ):
         kinds.add_argument(f'--{kind}', dest='kind', action='store_const', const=kind, help=what)
@@ -51,11 +51,11 @@ def parse_options():
     for name, what in (
         ('size', 'number of objects (default: 1, or 0.003 with --threads)'),
         ('values', 'size of the values (default: 0.02 with incidents or --alone, else 1)'),
-        ('rate', 'rate of requests (default: 0.1 with incidents or --largest, else 1)'),
+        ('rate', 'rate of requests (default: 0.1, 0.025 with --largest, else 1)'),
         ('clock', 'speed of expiry, compactions and lists (default: 1)'),
         (
             'turnover',
-            'number of Events that expire and are replaced (default: 1, or 0.1 with --largest)',
+            'number of Events that expire and are replaced (default: 1, or 0.025 with --largest)',
         ),
     ):
         parser.add_argument(f'--{name}', type=float, help=f'the factor for the {what}')
