@@ -18,7 +18,7 @@ BUILT = ROOT / 'build/benchmarks/newest-kube'
 GROUP = 'example.com'
 DEFINITIONS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 CACHES = 100
-GETS_PER_SECOND = 500
+GETS_PER_SECOND = 200  # At 500, the API server alone takes most of one core.
 WRITES_PER_SECOND = 300
 CONNECTIONS = 100  # Enough that no GET waits for a connection, even if each takes 100 ms.
 
