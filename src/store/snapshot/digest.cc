@@ -11,8 +11,8 @@
 namespace mainstay::snapshot {
 namespace {
 
-constexpr size_t kChunkBytes = 128
-                               << 10;  // A chunk is hashed while it is in the processor's cache.
+// A chunk is hashed while it is in the processor's cache.
+constexpr size_t kChunkBytes = 128 << 10;
 
 StatusOr<std::string> Sha256(const File& file, uint64_t end) {
   RunningSha256 sha;
