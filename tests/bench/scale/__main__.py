@@ -111,9 +111,9 @@ def parse_options():
 
 def measure(options, binary, plan, records):
     records.path.parent.mkdir(parents=True, exist_ok=True)
-    if (free := shutil.disk_usage(options.out).free) < plan.free_bytes_needed():
+    if (free := shutil.disk_usage(options.out).free) < (needed := plan.free_bytes_needed()):
         sys.exit(
-            f'the run may need {plan.free_bytes_needed() / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; '
+            f'the run may need {needed / 1e9:.0f} GB, but {free / 1e9:.0f} GB are free; '
             'change --out, or lower --values'
         )
     say(f'{plan}\nThe logs and the results go to {records.path.parent}.')

@@ -13,7 +13,7 @@ from tests.bench.servers import Server
 from .incidents import await_fill, thread_seconds
 from .plan import Plan
 
-# A thread at its limit has a queue, and works in batches. This is a tenth of a second of EKS's load.
+# A thread at its limit has a queue, and works in batches. These are 0.1 s of the profile's load.
 IN_FLIGHT = 2048
 SHOWN_MICROSECONDS_MIN = 1
 

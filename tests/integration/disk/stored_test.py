@@ -22,7 +22,7 @@ from tests.harness.stored_data import (
     with_hashed_values,
 )
 
-# The fixtures, with the formats of their data directories. The last has a history index of format 1.
+# The fixtures, with the formats of their data directories. The last has a history index.
 FORMATS = {'format4': 4, 'format5': 5, 'format5-index1': 5}
 
 
