@@ -146,7 +146,7 @@ function(mainstay_tool name library)
     add_dependencies(${name} ms_lazy_curl)
     set_target_properties(${name} PROPERTIES
       CXX_LINKER_LAUNCHER "${Python3_EXECUTABLE};-B;${script};${CMAKE_OBJCOPY};$<TARGET_FILE:ms_lazy_curl>"
-      LINK_DEPENDS "${script};$<TARGET_FILE:ms_lazy_curl>")
+      LINK_DEPENDS "${script};${CMAKE_CURRENT_FUNCTION_LIST_DIR}/archives.py;$<TARGET_FILE:ms_lazy_curl>")
   endif()
 endfunction()
 

@@ -73,6 +73,6 @@ foreach(program ${programs})
   set_target_properties(static_${program} PROPERTIES
     OUTPUT_NAME ${program} RUNTIME_OUTPUT_DIRECTORY ${static_dir}/bin SKIP_BUILD_RPATH ON
     CXX_LINKER_LAUNCHER "${CMAKE_CURRENT_LIST_DIR}/link_static;${static_dir};${CMAKE_OBJCOPY}"
-    LINK_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/link_static;${own_archives}")
+    LINK_DEPENDS "${CMAKE_CURRENT_LIST_DIR}/link_static;${CMAKE_CURRENT_LIST_DIR}/archives.py;${own_archives}")
   add_dependencies(static_programs static_${program})
 endforeach()

@@ -127,6 +127,7 @@ StatusOr<StoredPosition> DecodePosition(std::string_view found) {
 
 StatusOr<StoredPosition> ReadDurablePosition(rocksdb::DB& db) {
   rocksdb::ReadOptions options;
+  // Without RocksDB's WAL, this skips the memtables, which DB::Get() must not search (btree_memtable.h).
   options.read_tier = rocksdb::kPersistedTier;
   std::string bytes;
   const rocksdb::Status read = db.Get(options, ToSlice(kAppliedPositionKey), &bytes);
