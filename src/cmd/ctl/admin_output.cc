@@ -120,9 +120,10 @@ std::string RenderRows(const Session& session,
 int PrintAdminResponse(const Session& session,
                        const google::protobuf::Message& response,
                        std::string text) {
-  return Print(session.printer().format() == Format::kTable
-                   ? Printed{.out = std::move(text)}
-                   : session.printer().Plain(response, std::move(text)));
+  const Printed printed = session.printer().format() == Format::kTable
+                              ? Printed{.out = std::move(text)}
+                              : session.printer().Plain(response, std::move(text));
+  return Print(printed);
 }
 
 int FailAdminCall(const absl::Status& status) {
