@@ -41,7 +41,7 @@ class Maintenance(Incidents):
 
     def run(self) -> None:
         filled = revision_of(self.steady)
-        self.canceled.wait(ORDINARY_S * min(1, 10 * self.plan.size))
+        self.canceled.wait(ORDINARY_S)  # The samples must see the store before its compaction.
         self.add_voter('join')
         with self.timed('list'):
             time_lists(self.server, 0, work='paged-list', limit=10_000)
