@@ -210,13 +210,14 @@ class Incidents:
         member.kill()
         self.insist('cluster/member/remove', {'ID': old})
         shutil.rmtree(member.dir)
-        self.join(member, 'join')
+        self.insist('cluster/member/promote', {'ID': self.add_learner(member)})
 
-    def join(self, member, name):
+    def add_learner(self, member):
+        """Starts `member` as a new learner, and returns its ID when it has caught up."""
         learner = {'peerURLs': [member.peer_url], 'isLearner': True}
         new = self.insist('cluster/member/add', learner)['member']['ID']
-        self.catch_up(member, name, '--initial-cluster-state=existing')
-        self.insist('cluster/member/promote', {'ID': new})
+        self.catch_up(member, 'join', '--initial-cluster-state=existing')
+        return new
 
     def back_up(self):
         with self.timed('backup'):

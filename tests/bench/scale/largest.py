@@ -1,7 +1,7 @@
 """Takes the store of the largest cluster, with full values, through its maintenance under load.
 
-One member is filled alone, which costs a third of filling three. The others join under load. All
-clients use the first member.
+One member is filled alone, and a second one joins under load. A third one would need another 20 GB
+of disk space. All clients use the first member.
 """
 
 import base64
@@ -25,7 +25,7 @@ Run = dict[str, list[dict[str, Any]]]
 
 # The promise for `--size 1`.
 STORE_BYTES, KEYS, MEMORY_BYTES_MAX = 32e9, 10e6, 3e9
-STEPS = ('join', 'list', 'compaction', 'backup', 'question', 'second join', 'election', 'restart')
+STEPS = ('join', 'restart', 'list', 'compaction', 'backup', 'question')
 ORDINARY_S = 20
 SETTING = '/registry/configmaps/default/asked-about'
 
@@ -42,18 +42,21 @@ class Maintenance(Incidents):
     def run(self) -> None:
         filled = revision_of(self.steady)
         self.canceled.wait(ORDINARY_S)  # The samples must see the store before its compaction.
-        self.add_voter('join')
+        self.add_second_member()
         with self.timed('list'):
             time_lists(self.server, 0, work='paged-list', limit=10_000)
         with self.timed('compaction'):
             compact(self.steady, filled)
         self.back_up_to_target()
         self.ask_about_the_past()
-        self.add_voter('second join')
-        self.kill_leader()
 
-    def add_voter(self, name: str) -> None:
-        self.join(self.server.add_member(), name)
+    def add_second_member(self) -> None:
+        """Kills and restarts it while it is a learner, because two voters need each other."""
+        member = self.server.add_member()
+        learner = self.add_learner(member)
+        member.kill()
+        self.catch_up(member, 'restart')
+        self.insist('cluster/member/promote', {'ID': learner})
 
     def backup_metric(self, name: str) -> float:
         """Returns the highest value of the members, because only one of them writes the backups."""
@@ -111,7 +114,7 @@ def summary(run: Run) -> dict[str, Any]:
             peaks[name] = max(peaks[name], used[name])
     took = {incident['name']: incident['seconds'] for incident in run['incident']}
     slowest = {name: max(each['seconds'] for each in some) for name, some in phases.items()}
-    renewals = [each for name, some in phases.items() if name != 'election' for each in some]
+    renewals = [each for some in phases.values() for each in some]
     found = {
         'kubeload met an error, a lost write or a wrong event': run['end'][0]['load_status'] != 0,
         'the store was too small': (

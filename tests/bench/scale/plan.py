@@ -91,7 +91,7 @@ class Plan:
     def free_bytes_needed(self):
         """Returns the disk space without which a run does not begin."""
         # That run has a known size, and would fit on few disks if nothing compressed.
-        return self.size * 80e9 if self.kind == LARGEST else self.disk_bytes()
+        return self.size * 60e9 if self.kind == LARGEST else self.disk_bytes()
 
     def kubeload_flags(self):
         # Fewer writes and a shorter TTL must sustain the same number of Events, so one write
