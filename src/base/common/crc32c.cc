@@ -143,12 +143,19 @@ uint32_t MultiplyModP(uint32_t a, uint32_t b) {
   return hardware ? MultiplyHardware(a, b) : MultiplySoftware(a, b);
 }
 
-// Returns a table whose element i is x^(8 * 2^i) modulo kPolynomial.
-std::array<uint32_t, 64> MakePowers() {
-  std::array<uint32_t, 64> powers{};
-  powers[0] = 0x00800000;  // The polynomial x^8, in reversed bit order.
-  for (size_t i = 1; i < powers.size(); ++i) {
-    powers[i] = MultiplyModP(powers[i - 1], powers[i - 1]);
+// Element [i][n] is x^(8 * n * 256^i) modulo kPolynomial.
+using Powers = std::array<std::array<uint32_t, 256>, sizeof(uint64_t)>;
+
+Powers MakePowers() {
+  Powers powers{};
+  uint32_t step = 0x00800000;  // The polynomial x^8, in reversed bit order.
+  for (auto& row : powers) {
+    uint32_t power = 0x80000000;  // The polynomial 1.
+    for (uint32_t& element : row) {
+      element = power;
+      power = MultiplyModP(power, step);
+    }
+    step = power;
   }
   return powers;
 }
@@ -162,13 +169,11 @@ uint32_t Crc32cExtend(uint32_t crc, std::string_view bytes) {
 
 uint32_t Crc32cCombine(uint32_t crc_a, uint32_t crc_b, uint64_t length_b) {
   // A CRC is linear, so crc(A followed by B) = crc(A) * x^(8 * length_b) XOR crc(B), modulo
-  // kPolynomial. The loop computes the product, using one precomputed power of x for each set bit
+  // kPolynomial. The loop computes the product, using one precomputed power of x for each byte
   // of length_b. CRC-32C's initial and final bit inversions cancel out in this formula.
-  static const std::array<uint32_t, 64> powers = MakePowers();
-  for (size_t i = 0; length_b != 0; ++i, length_b >>= 1) {
-    if (length_b & 1) {
-      crc_a = MultiplyModP(powers[i], crc_a);
-    }
+  static const Powers powers = MakePowers();
+  for (size_t i = 0; length_b != 0; ++i, length_b >>= 8) {
+    crc_a = MultiplyModP(powers[i][length_b & 0xFF], crc_a);
   }
   return crc_a ^ crc_b;
 }

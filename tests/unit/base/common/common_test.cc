@@ -99,6 +99,17 @@ TEST(Crc32cTest, CombineEqualsConcatenation) {
   }
 }
 
+// Appending n bytes twice must equal appending 2 * n bytes, which extends the test above to lengths
+// that no test could hash.
+TEST(Crc32cTest, CombineAcceptsAnyLength) {
+  const uint32_t crc = Crc32c("a");
+  for (uint64_t length = 99; length < UINT64_MAX / 2; length *= 2) {
+    EXPECT_EQ(Crc32cCombine(Crc32cCombine(crc, 0, length), 0, length),
+              Crc32cCombine(crc, 0, 2 * length))
+        << length;
+  }
+}
+
 TEST(VarintTest, SizeMatchesTheEncodedLength) {
   for (int bit = 0; bit < 64; ++bit) {
     for (const uint64_t v : {uint64_t{1} << bit, (uint64_t{1} << bit) - 1, ~uint64_t{0} >> bit}) {
