@@ -71,13 +71,13 @@ StatusOr<std::string> BoltReader::ReadNote() const {
   return note.substr(0, note.find('\0'));
 }
 
-StatusOr<std::string> BoltReader::ReadPage(uint64_t id) {
+StatusOr<std::string> BoltReader::ReadPage(ReadAhead& pages, uint64_t id) {
   const std::string where = PageName(id);
   if (id < 2 || id >= high_water_) {
     return Damaged(where, "out of the file's bounds");
   }
   std::string page;
-  MS_RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, page_bytes_, &page));
+  MS_RETURN_IF_ERROR(pages.ReadAt(id * page_bytes_, page_bytes_, &page));
   if (page.size() != page_bytes_) {
     return Damaged(where, "truncated");
   }
@@ -96,7 +96,7 @@ StatusOr<std::string> BoltReader::ReadPage(uint64_t id) {
   }
   if (overflow > 0) {
     const uint64_t length = page_bytes_ * (1 + overflow);
-    MS_RETURN_IF_ERROR(file_->ReadAt(id * page_bytes_, length, &page));
+    MS_RETURN_IF_ERROR(pages.ReadAt(id * page_bytes_, length, &page));
     if (page.size() != length) {
       return Damaged(where, "truncated");
     }
@@ -146,15 +146,13 @@ Status BoltReader::Elements(std::string_view page,
   return absl::OkStatus();
 }
 
-Status BoltReader::WalkTree(uint64_t id,
-                            int depth,
-                            const Bounds& bounds,
-                            const ElementVisitor& leaf) {
+Status BoltReader::WalkTree(
+    ReadAhead& pages, uint64_t id, int depth, const Bounds& bounds, const ElementVisitor& leaf) {
   const std::string where = PageName(id);
   if (depth > kDepthMax) {
     return Damaged(where, "the tree is too deep");
   }
-  MS_ASSIGN_OR_RETURN(const std::string page, ReadPage(id));
+  MS_ASSIGN_OR_RETURN(const std::string page, ReadPage(pages, id));
   const uint16_t flags = LoadLE<uint16_t>(page.data() + 8);
   if (flags != kBranchPage && flags != kLeafPage) {
     return Damaged(where, fmt::format("neither branch nor leaf: flags {:#x}", flags));
@@ -178,16 +176,15 @@ Status BoltReader::WalkTree(uint64_t id,
     return Damaged(where, "a branch without children");
   }
   for (size_t i = 0; i < children.size(); ++i) {
-    Bounds below;
-    below.low = std::string(children[i].key);
-    below.high =
-        i + 1 < children.size() ? std::optional(std::string(children[i + 1].key)) : bounds.high;
-    MS_RETURN_IF_ERROR(WalkTree(children[i].child, depth + 1, below, leaf));
+    const Bounds below{children[i].key,
+                       i + 1 < children.size() ? children[i + 1].key : bounds.high};
+    MS_RETURN_IF_ERROR(WalkTree(pages, children[i].child, depth + 1, below, leaf));
   }
   return absl::OkStatus();
 }
 
-Status BoltReader::WalkBucket(const Element& element,
+Status BoltReader::WalkBucket(ReadAhead& pages,
+                              const Element& element,
                               const BucketVisitor& bucket,
                               const PairVisitor& pair) {
   const std::string name(element.key);
@@ -201,7 +198,7 @@ Status BoltReader::WalkBucket(const Element& element,
   };
   const uint64_t root = LoadLE<uint64_t>(element.value.data());
   if (root != 0) {
-    return WalkTree(root, 0, {}, leaf);
+    return WalkTree(pages, root, 0, {}, leaf);
   }
   // A root page ID of 0 marks an inline bucket. Its only page is stored in the element's value,
   // right after the bucket header.
@@ -215,9 +212,17 @@ Status BoltReader::WalkBucket(const Element& element,
 Status BoltReader::Walk(const BucketVisitor& bucket,
                         const PairVisitor& pair,
                         std::optional<std::string_view> skipped) {
+  ReadAhead pages(*file_);
+  return Walk(pages, bucket, pair, skipped);
+}
+
+Status BoltReader::Walk(ReadAhead& pages,
+                        const BucketVisitor& bucket,
+                        const PairVisitor& pair,
+                        std::optional<std::string_view> skipped) {
   used_.assign(high_water_, false);
-  return WalkTree(root_, 0, {}, [&](const Element& element) {
-    return element.key == skipped ? absl::OkStatus() : WalkBucket(element, bucket, pair);
+  return WalkTree(pages, root_, 0, {}, [&](const Element& element) {
+    return element.key == skipped ? absl::OkStatus() : WalkBucket(pages, element, bucket, pair);
   });
 }
 

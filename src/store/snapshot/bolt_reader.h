@@ -9,9 +9,9 @@
 // Ownership   The file must outlive the reader.
 // Errors      A file that is not a bbolt database gives InvalidArgument. A corrupt page or bucket
 //             gives DataLoss, with a message that names it.
-// Limits      The reader keeps in memory the pages from the root to the current leaf, and one bit
-//             per page of the file. A tree may be at most kDepthMax levels deep. The page size must
-//             be between 512 bytes and 16 MiB.
+// Limits      The reader keeps in memory the pages from the root to the current leaf, one chunk of
+//             a ReadAhead, and one bit per page of the file. A tree may be at most kDepthMax levels
+//             deep. The page size must be between 512 bytes and 16 MiB.
 // Sources     docs/dev/on-disk-format.md.
 #pragma once
 
@@ -24,6 +24,7 @@
 
 #include "base/common/status.h"
 #include "base/env/file_system.h"
+#include "store/snapshot/read_ahead.h"
 
 namespace mainstay::snapshot {
 
@@ -44,6 +45,11 @@ class BoltReader {
   Status Walk(const BucketVisitor& bucket,
               const PairVisitor& pair,
               std::optional<std::string_view> skipped = std::nullopt);
+  // The same, but reads the pages from `pages`, which must be over the same file.
+  Status Walk(ReadAhead& pages,
+              const BucketVisitor& bucket,
+              const PairVisitor& pair,
+              std::optional<std::string_view> skipped = std::nullopt);
 
   // Returns the note (bolt_format.h), which is empty in a file that etcd has written. Fails only if
   // the file cannot be read.
@@ -61,7 +67,7 @@ class BoltReader {
   // The range [low, high) in which all keys of a page must lie, according to its parent page. An
   // unset bound means that the range is unlimited on that side.
   struct Bounds {
-    std::optional<std::string> low, high;
+    std::optional<std::string_view> low, high;
   };
   struct Element {
     uint32_t flags = 0;
@@ -76,13 +82,17 @@ class BoltReader {
         root_(meta.root),
         high_water_(meta.high_water) {}
   static std::optional<Meta> ReadMeta(const File& file, uint64_t offset);
-  StatusOr<std::string> ReadPage(uint64_t id);
+  StatusOr<std::string> ReadPage(ReadAhead& pages, uint64_t id);
   static Status Elements(std::string_view page,
                          const std::string& where,
                          bool branch,
                          const ElementVisitor& visit);
-  Status WalkTree(uint64_t id, int depth, const Bounds& bounds, const ElementVisitor& leaf);
-  Status WalkBucket(const Element& element, const BucketVisitor& bucket, const PairVisitor& pair);
+  Status WalkTree(
+      ReadAhead& pages, uint64_t id, int depth, const Bounds& bounds, const ElementVisitor& leaf);
+  Status WalkBucket(ReadAhead& pages,
+                    const Element& element,
+                    const BucketVisitor& bucket,
+                    const PairVisitor& pair);
 
   const File* file_;
   uint64_t page_bytes_;

@@ -11,22 +11,6 @@
 namespace mainstay::snapshot {
 namespace {
 
-// A chunk is hashed while it is in the processor's cache.
-constexpr size_t kChunkBytes = 128 << 10;
-
-StatusOr<std::string> Sha256(const File& file, uint64_t end) {
-  RunningSha256 sha;
-  std::string bytes;
-  for (uint64_t at = 0; at < end; at += bytes.size()) {
-    MS_RETURN_IF_ERROR(file.ReadAt(at, std::min<uint64_t>(kChunkBytes, end - at), &bytes));
-    if (bytes.empty()) {
-      return DataLoss("snapshot: the file became shorter");
-    }
-    sha.Add(bytes);
-  }
-  return sha.Digest();
-}
-
 // Formats bytes the way Go prints a byte slice, for example "[185 13 67]".
 std::string GoBytes(std::string_view bytes) {
   return fmt::format("[{}]", fmt::join(std::vector<uint8_t>(bytes.begin(), bytes.end()), " "));
@@ -35,20 +19,32 @@ std::string GoBytes(std::string_view bytes) {
 }  // namespace
 
 Status CheckDigest(const File& file, DigestCheck check) {
-  if (check == DigestCheck::kSkip) {
-    return absl::OkStatus();
-  }
+  return CheckDigestWhileReading(file, check, [](ReadAhead&) { return absl::OkStatus(); });
+}
+
+Status CheckDigestWhileReading(const File& file,
+                               DigestCheck check,
+                               absl::FunctionRef<Status(ReadAhead&)> read) {
   MS_ASSIGN_OR_RETURN(const uint64_t size, file.Size());
-  if (size % 512 != kSha256Bytes) {
-    return check == DigestCheck::kRequired
-               ? InvalidArgument("snapshot missing hash but --skip-hash-check=false")
-               : absl::OkStatus();
+  const bool has_digest = size % 512 == kSha256Bytes;
+  if (check == DigestCheck::kRequired && !has_digest) {
+    return InvalidArgument("snapshot missing hash but --skip-hash-check=false");
+  }
+  if (check == DigestCheck::kSkip || !has_digest) {
+    ReadAhead pass(file);
+    return read(pass);
   }
   const uint64_t end = size - kSha256Bytes;
   std::string stored;
   MS_RETURN_IF_ERROR(file.ReadAt(end, kSha256Bytes, &stored));
-  MS_ASSIGN_OR_RETURN(const std::string computed, Sha256(file, end));
-  return stored == computed ? absl::OkStatus()
+  RunningSha256 sha;
+  ReadAhead pass(file, [&](uint64_t offset, std::string_view chunk) {
+    sha.Add(chunk.substr(0, end - std::min(offset, end)));
+  });
+  const Status result = read(pass);
+  MS_RETURN_IF_ERROR(pass.PassUpTo(end));
+  const std::string computed = sha.Digest();
+  return stored == computed ? result
                             : DataLoss(fmt::format("expected sha256 {}, got {}", GoBytes(stored),
                                                    GoBytes(computed)));
 }

@@ -51,15 +51,17 @@ class Importer {
 
   Status ImportPair(std::string_view bucket, std::string_view key, std::string_view value) {
     read_bytes_ += key.size() + value.size();
+    if (bucket == "key") {
+      MS_RETURN_IF_ERROR(ImportRecord(key, value));
+      return WriteIfFull();
+    }
     if (bucket != "meta" && bucket != "members" && bucket != "members_removed") {
       AddToChecksum(bucket, key, value);
     }
     if (const auto id = bucket == "members" ? ToInteger<uint64_t>(key, 16) : std::nullopt) {
       out_.members.push_back(*id);
     }
-    if (bucket == "key") {
-      MS_RETURN_IF_ERROR(ImportRecord(key, value));
-    } else if (!IsBucket(bucket)) {
+    if (!IsBucket(bucket)) {
       return FailedPrecondition(fmt::format(
           "snapshot: bucket \"{}\" is unknown to this version, so its data would be lost", bucket));
     } else if (bucket == "meta") {
@@ -156,6 +158,9 @@ class Importer {
       return Damaged(id, "has the wrong mod_revision");
     }
     mvcc::AddRecord(batch_, &address_, id.revision, id.tombstone, fields, record);
+    // The batch has the record's CRC, so the record need not be read again.
+    AddToChecksum("key", key, "");
+    out_.content_crc = Crc32cCombine(out_.content_crc, batch_.records().back().crc, record.size());
     return absl::OkStatus();
   }
 
@@ -399,12 +404,17 @@ StatusOr<Imported> ImportSnapshotFile(FileSystem& files,
                                       const ImportOptions& options) {
   MS_RETURN_IF_ERROR(RequireEmpty(to));
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
-  MS_RETURN_IF_ERROR(CheckDigest(*file, options.digest));
-  MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
   Importer importer(to, options);
-  MS_RETURN_IF_ERROR(reader.Walk([](std::string_view) { return absl::OkStatus(); },
-                                 std::bind_front(&Importer::ImportPair, &importer)));
-  MS_ASSIGN_OR_RETURN(std::string note, reader.ReadNote());
+  std::string note;
+  const auto read = [&](ReadAhead& pages) -> Status {
+    MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
+    MS_ASSIGN_OR_RETURN(note, reader.ReadNote());
+    return reader.Walk(
+        pages, [](std::string_view) { return absl::OkStatus(); },
+        std::bind_front(&Importer::ImportPair, &importer));
+  };
+  // Only Finish() makes the store usable (I1), so no member can start from unverified data.
+  MS_RETURN_IF_ERROR(CheckDigestWhileReading(*file, options.digest, read));
   MS_ASSIGN_OR_RETURN(Imported imported, importer.Finish());
   imported.note = std::move(note);
   return imported;

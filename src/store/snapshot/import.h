@@ -8,8 +8,8 @@
 //                import therefore leaves the store at index 0, and no member starts from such a
 //                store.
 //             I2 When an import returns OK, everything that it wrote has been flushed.
-// Threads     The import runs on the calling thread. It reads the file once, plus once more if it
-//             verifies the digest.
+// Threads     The import runs on the calling thread. It verifies the digest while it reads the file, so
+//             a file with a wrong digest can leave entries in the store, as any failed import can.
 // Errors      A corrupt file gives DataLoss or InvalidArgument (see bolt_reader.h and digest.h).
 //             Content that etcd could not have written gives DataLoss. FailedPrecondition means
 //             that the store is not empty, that the snapshot has entries in a bucket unknown to

@@ -94,30 +94,32 @@ StatusOr<LiveVersions> FindLiveVersions(BoltReader& reader, int64_t at) {
 StatusOr<SnapshotFileStatus> ReadSnapshotFileStatus(FileSystem& files, const std::string& path) {
   MS_ASSIGN_OR_RETURN(const std::unique_ptr<File> file, files.Open(path, OpenMode::kRead));
   MS_ASSIGN_OR_RETURN(BoltReader reader, BoltReader::Open(*file));
-  MS_RETURN_IF_ERROR(CheckDigest(*file, DigestCheck::kIfPresent));
   SnapshotFileStatus out;
   absl::flat_hash_set<std::string> alive;
-  MS_RETURN_IF_ERROR(reader.Walk(
-      [&](std::string_view bucket) {
-        out.hash = Crc32cExtend(out.hash, bucket);
-        return absl::OkStatus();
-      },
-      [&](std::string_view bucket, std::string_view key, std::string_view value) -> Status {
-        out.hash = Crc32cExtend(Crc32cExtend(out.hash, key), value);
-        if (bucket == "meta" && key == "storageVersion") {
-          out.version = value;
-        } else if (bucket == "key") {
-          MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
-          MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
-          out.revision = id.revision.main;
-          if (id.tombstone) {
-            alive.erase(std::string(user_key));
-          } else {
-            alive.insert(std::string(user_key));
-          }
-        }
-        return absl::OkStatus();
-      }));
+  const auto add_bucket = [&](std::string_view bucket) {
+    out.hash = Crc32cExtend(out.hash, bucket);
+    return absl::OkStatus();
+  };
+  const auto add_pair = [&](std::string_view bucket, std::string_view key,
+                            std::string_view value) -> Status {
+    out.hash = Crc32cExtend(Crc32cExtend(out.hash, key), value);
+    if (bucket == "meta" && key == "storageVersion") {
+      out.version = value;
+    } else if (bucket == "key") {
+      MS_ASSIGN_OR_RETURN(const RevisionEntryId id, ParseRevisionKey(key));
+      MS_ASSIGN_OR_RETURN(const std::string_view user_key, UserKey(value));
+      out.revision = id.revision.main;
+      if (id.tombstone) {
+        alive.erase(std::string(user_key));
+      } else {
+        alive.insert(std::string(user_key));
+      }
+    }
+    return absl::OkStatus();
+  };
+  MS_RETURN_IF_ERROR(CheckDigestWhileReading(*file, DigestCheck::kIfPresent, [&](ReadAhead& pages) {
+    return reader.Walk(pages, add_bucket, add_pair);
+  }));
   out.total_keys = static_cast<int64_t>(alive.size());
   out.total_bytes = static_cast<int64_t>(reader.database_bytes());
   return out;

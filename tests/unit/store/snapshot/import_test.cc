@@ -8,7 +8,9 @@
 #include <map>
 
 #include "base/common/coding.h"
+#include "base/common/crc32c.h"
 #include "base/common/newer_etcd.h"
+#include "base/common/sha256.h"
 #include "store/mvcc/entries.h"
 #include "store/mvcc/store.h"
 #include "store/snapshot/export.h"
@@ -172,6 +174,40 @@ TEST_F(ImportTest, DigestIsCheckedAsConfigured) {
   EXPECT_TRUE(absl::IsDataLoss(load(DigestCheck::kRequired)));
   EXPECT_EQ(Message(load(DigestCheck::kIfPresent)).substr(0, 29), "expected sha256 [120 120 120 ");
   EXPECT_TRUE(load(DigestCheck::kSkip).ok());
+}
+
+// The digest is known only after the entries have been written. A changed byte can be in a value, in
+// the structure of a page, or in padding that the import does not look at.
+TEST_F(ImportTest, AChangedByteAnywhereIsReportedAsAWrongDigestAndLeavesNoUsableStore) {
+  for (int i = 0; i < 100; ++i) {
+    buckets_["authRoles"][std::to_string(i)] = std::string(3000, 'v');
+  }
+  WriteSnapshotFile();
+  const std::string database = disk_->Content(kImportPath);
+  ASSERT_GT(database.size(), 2 * ReadAhead::kChunkBytes);
+  disk_->SetContent(kImportPath, database + Sha256Of(database));
+  ASSERT_TRUE(ImportSnapshotFile(*disk_, kImportPath, *backend::NewMemoryBackend(), {}).ok());
+  const size_t size = database.size();
+  for (const size_t at : {size_t{16}, size_t{2} * 4096, size / 2 + 500, size - 1, size + 31}) {
+    disk_->FlipBit(kImportPath, at, 0);
+    to_ = backend::NewMemoryBackend();
+    const Status status =
+        ImportSnapshotFile(*disk_, kImportPath, *to_, {.batch_bytes = 1}).status();
+    EXPECT_TRUE(Message(status).starts_with("expected sha256 ")) << at << ": " << status;
+    EXPECT_EQ(to_->applied().index, Index(0)) << at;
+    disk_->FlipBit(kImportPath, at, 0);
+  }
+}
+
+// Members that are restored by different releases compare this checksum.
+TEST_F(ImportTest, TheContentChecksumCoversEachBucketKeyAndValueInOrder) {
+  std::string content;
+  for (const char* bucket : {"cluster", "key", "lease"}) {
+    for (const auto& [key, value] : buckets_[bucket]) {
+      content += bucket + key + value;
+    }
+  }
+  EXPECT_EQ(Import().value().content_crc, Crc32c(content + "metascheduledCompactRev-1"));
 }
 
 // An import with bump_revision writes an empty placeholder key-value at the new revision, and marks
