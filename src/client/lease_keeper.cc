@@ -67,7 +67,7 @@ class LeaseKeeper::Impl {
         break;
       }
       if (absl::Status reopen =
-              transport_->PrepareReopen(FromGrpc(status), refusals_, alive_until_);
+              transport_->PrepareReopen(FromGrpc(status), token_, refusals_, alive_until_);
           !reopen.ok()) {
         MutexLock lock(mu_);
         status_ = std::move(reopen);
@@ -90,7 +90,7 @@ class LeaseKeeper::Impl {
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
     grpc::CompletionQueue queue;
     grpc::ClientContext context;
-    transport_->Prepare(context, Transport::TimePoint::max(), true);
+    token_ = transport_->Prepare(context, Transport::TimePoint::max(), true);
     if (!responses_.SetCall(&context)) {
       return grpc::Status::CANCELLED;
     }
@@ -141,9 +141,10 @@ class LeaseKeeper::Impl {
   const std::shared_ptr<Transport> transport_;
   const int64_t lease_;
 
-  // Only thread_ accesses the next three fields.
+  // Only thread_ accesses the next four fields.
   bool finished_ = false;
   int refusals_ = 0;
+  Transport::TokenNumber token_{};
   Transport::TimePoint alive_until_;
 
   ResponseQueue<etcdserverpb::LeaseKeepAliveResponse> responses_{kResponsesMax,

@@ -28,6 +28,7 @@
 #include "base/x509/names.h"
 #include "base/x509/verify.h"
 #include "client/probe.h"
+#include "client/unary_call.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 
 namespace mainstay::client {
@@ -388,7 +389,9 @@ Transport::TimePoint Transport::Deadline(const CallOptions& call) const {
   return Clock::now() + std::chrono::duration_cast<Clock::duration>(timeout);
 }
 
-void Transport::Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader) {
+Transport::TokenNumber Transport::Prepare(grpc::ClientContext& context,
+                                          TimePoint deadline,
+                                          bool require_leader) {
   PrepareAnonymous(context, deadline);
   if (require_leader) {
     context.AddMetadata("hasleader", "true");
@@ -397,27 +400,47 @@ void Transport::Prepare(grpc::ClientContext& context, TimePoint deadline, bool r
   if (!token_.empty()) {
     context.AddMetadata("token", token_);
   }
+  return TokenNumber{logins_};
 }
 
-absl::Status Transport::Login(TimePoint deadline) {
+absl::Status Transport::Login(TimePoint deadline, TokenNumber refused) {
   if (options_.user.empty() || !options_.token.empty()) {
     return absl::OkStatus();
   }
+  {
+    MutexLock lock(mu_);
+    const auto idle = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !logging_in_; };
+    if (!login_ended_.wait_until(mu_, deadline, idle)) {
+      return EtcdStatus(Error::kContextDeadlineExceeded);
+    }
+    // An empty token is no replacement, because authentication may have been turned on since.
+    if (TokenNumber{logins_} != refused && !token_.empty()) {
+      return absl::OkStatus();
+    }
+    logging_in_ = true;
+  }
+  absl::StatusOr<std::string> token = Authenticate(deadline);
+  MutexLock lock(mu_);
+  logging_in_ = false;
+  login_ended_.notify_all();
+  // After a failure, the next caller tries for itself, because it may have a later deadline.
+  MS_ASSIGN_OR_RETURN(token_, std::move(token));
+  ++logins_;
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::string> Transport::Authenticate(TimePoint deadline) {
   pb::AuthenticateRequest request;
   request.set_name(options_.user);
   request.set_password(options_.password);
   pb::AuthenticateResponse response;
   const absl::Status status =
       Retry({.repeatable = true, .with_token = false, .deadline = deadline},
-            [&](const std::shared_ptr<grpc::Channel>& channel, grpc::ClientContext& context) {
-              return pb::Auth::NewStub(channel)->Authenticate(&context, request, &response);
-            });
+            UnaryCall{"/etcdserverpb.Auth/Authenticate", request, response});
   if (!status.ok() && EtcdErrorOf(status) != Error::kAuthNotEnabled) {
     return status;
   }
-  MutexLock lock(mu_);
-  token_ = response.token();
-  return absl::OkStatus();
+  return response.token();
 }
 
 bool Transport::NeedsLogin(std::optional<Error> error) const {
@@ -437,6 +460,7 @@ bool Transport::NeedsOtherEndpoint(std::optional<Error> error) const {
 }
 
 absl::Status Transport::PrepareReopen(const absl::Status& ended,
+                                      TokenNumber token,
                                       int& refusals,
                                       TimePoint deadline) {
   if (EtcdErrorOf(ended) == Error::kNoConnection && channels_.size() == 1) {
@@ -450,7 +474,7 @@ absl::Status Transport::PrepareReopen(const absl::Status& ended,
     return ended;
   }
   const absl::Status status =
-      login ? Login(std::min(deadline, Clock::now() + kStreamLoginMax)) : absl::OkStatus();
+      login ? Login(std::min(deadline, Clock::now() + kStreamLoginMax), token) : absl::OkStatus();
   // If the login timed out or the cluster was unavailable, reopen the stream anyway. The server
   // will reject the old token, which triggers another login.
   return absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) ? absl::OkStatus()
@@ -481,7 +505,12 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
       return EtcdStatus(Error::kContextDeadlineExceeded);
     }
     grpc::ClientContext context;
-    how.with_token ? Prepare(context, how.deadline) : PrepareAnonymous(context, how.deadline);
+    TokenNumber token{};
+    if (how.with_token) {
+      token = Prepare(context, how.deadline);
+    } else {
+      PrepareAnonymous(context, how.deadline);
+    }
     const absl::Status status = WithDetail(FromGrpc(send(channel, context)), context);
     const std::optional<Error> error = EtcdErrorOf(status);
     refused_as_not_ready_.store(error == Error::kNoConnection, std::memory_order_relaxed);
@@ -509,7 +538,7 @@ absl::Status Transport::RetryWithoutReport(const Attempts& how, const Send& send
     }
     if (login) {
       logged_in = true;
-      MS_RETURN_IF_ERROR(Login(how.deadline));
+      MS_RETURN_IF_ERROR(Login(how.deadline, token));
     }
   }
 }

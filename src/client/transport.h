@@ -5,6 +5,8 @@
 //             safe.
 // Invariants  I1 A call that is not marked as repeatable is sent again only after an error that
 //                proves that the server did not apply it.
+//             I2 At most one login is in progress. Each costs the server a password hash, so all
+//                calls that were refused with one token share the login that replaces it.
 // Threads     All methods are thread-safe.
 #pragma once
 
@@ -12,6 +14,7 @@
 
 #include <atomic>
 #include <chrono>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -52,9 +55,12 @@ class Transport {
   // Opens one channel per endpoint without waiting for a connection.
   static absl::StatusOr<std::shared_ptr<Transport>> Create(Options options);
 
-  // Logs in and stores the token if Options::user is set. Also succeeds if the server has
-  // authentication turned off.
-  absl::Status Login(TimePoint deadline);
+  // Identifies a token by the number of logins that had succeeded when it was sent.
+  enum class TokenNumber : uint64_t {};
+
+  // Logs in and stores the token if Options::user is set, unless another thread replaces the token
+  // `refused` first. Also succeeds if the server has authentication turned off.
+  absl::Status Login(TimePoint deadline, TokenNumber refused = {});
 
   // Waits for a connected channel and returns it, choosing among the endpoints round-robin. Returns
   // null if `deadline` passes or the optional `stopped` callback returns true.
@@ -64,13 +70,18 @@ class Transport {
   // Returns the deadline of a call that starts now, or TimePoint::max() if it has no timeout.
   TimePoint Deadline(const CallOptions& call) const;
   // Sets the deadline of `context`, and adds the client API version and the auth token as metadata.
-  void Prepare(grpc::ClientContext& context, TimePoint deadline, bool require_leader = false);
+  // Returns the number of that token.
+  TokenNumber Prepare(grpc::ClientContext& context,
+                      TimePoint deadline,
+                      bool require_leader = false);
 
   // Decides whether to reopen a stream that has ended with the status `ended`, and logs in again if
   // necessary. Returns OK if the caller should reopen the stream, and otherwise the error to
   // report. `refusals` counts how often in a row the server has rejected the stream. This method
   // increments the count and gives up at kAttemptsMax. A login ends at `deadline` at the latest.
+  // `token` is what Prepare() returned for the stream.
   absl::Status PrepareReopen(const absl::Status& ended,
+                             TokenNumber token,
                              int& refusals,
                              TimePoint deadline = TimePoint::max());
   // Returns true if the server's `error` means that the request had no effect and may succeed
@@ -96,6 +107,8 @@ class Transport {
     bool with_token;
     TimePoint deadline;
   };
+  // Returns a new token, which is empty if the server has authentication turned off.
+  absl::StatusOr<std::string> Authenticate(TimePoint deadline);
   absl::Status Retry(const Attempts& how, const Send& send);
   absl::Status RetryWithoutReport(const Attempts& how, const Send& send);
   void ReportUnreachable();
@@ -111,6 +124,9 @@ class Transport {
   std::atomic<size_t> next_{0};
   Mutex mu_;
   std::string token_ ABSL_GUARDED_BY(mu_);
+  uint64_t logins_ ABSL_GUARDED_BY(mu_) = 0;
+  bool logging_in_ ABSL_GUARDED_BY(mu_) = false;
+  CondVar login_ended_;
 };
 
 }  // namespace mainstay::client

@@ -82,12 +82,12 @@ class Watch::Impl {
         std::cmp_greater_equal(++refusals_, transport_->options().endpoints.size())) {
       return ended;
     }
-    return transport_->PrepareReopen(ended, refusals_);
+    return transport_->PrepareReopen(ended, token_, refusals_);
   }
 
   grpc::Status RunStream(const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
-    transport_->Prepare(context, Transport::TimePoint::max(), options_.require_leader);
+    token_ = transport_->Prepare(context, Transport::TimePoint::max(), options_.require_leader);
     if (!responses_.SetCall(&context)) {
       return grpc::Status::CANCELLED;
     }
@@ -205,10 +205,11 @@ class Watch::Impl {
   const std::shared_ptr<Transport> transport_;
   const WatchOptions options_;
 
-  // Only thread_ accesses the next four fields.
+  // Only thread_ accesses the next five fields.
   int64_t next_revision_;
   bool finished_ = false;
   int refusals_ = 0;
+  Transport::TokenNumber token_{};
   // The events of a fragmented response whose last fragment has not arrived yet.
   WatchResult partial_;
 

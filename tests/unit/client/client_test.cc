@@ -6,8 +6,11 @@
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
 
+#include <barrier>
 #include <functional>
+#include <future>
 #include <mutex>
+#include <thread>
 
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 
@@ -213,6 +216,16 @@ TEST(ClientCreateTest, ErrorNamesAMissingCertificateFile) {
             absl::InvalidArgumentError("open /no/such/file: no such file or directory"));
 }
 
+const grpc::Status kInvalidToken(grpc::StatusCode::UNAUTHENTICATED,
+                                 "etcdserver: invalid auth token");
+
+Options WithUser() {
+  Options options;
+  options.user = "root";
+  options.password = "pw";
+  return options;
+}
+
 TEST_F(ClientTest, TokenIsSentAndRenewedOnce) {
   std::atomic<int> logins{0};
   auth_.authenticate = [&](const pb::AuthenticateRequest& request,
@@ -222,15 +235,65 @@ TEST_F(ClientTest, TokenIsSentAndRenewedOnce) {
     return grpc::Status::OK;
   };
   kv_.put = [](ServerContext& context) {
-    return MetadataOf(context, "token") == "token-2"
-               ? grpc::Status::OK
-               : grpc::Status(grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token");
+    return MetadataOf(context, "token") == "token-2" ? grpc::Status::OK : kInvalidToken;
   };
-  Options options;
-  options.user = "root";
-  options.password = "pw";
-  EXPECT_EQ(Start({}, options).Put("k", "v"), absl::OkStatus());
+  EXPECT_EQ(Start({}, WithUser()).Put("k", "v"), absl::OkStatus());
   EXPECT_EQ(logins, 2);
+}
+
+TEST_F(ClientTest, CallsThatAreRefusedTogetherShareOneLogin) {
+  constexpr int kCalls = 8;
+  std::atomic<int> logins{0}, expired{0};
+  auth_.authenticate = [&](const pb::AuthenticateRequest&, pb::AuthenticateResponse& response) {
+    response.set_token("token-" + std::to_string(++logins));
+    return grpc::Status::OK;
+  };
+  std::barrier all_in_flight(kCalls);
+  kv_.put = [&](ServerContext& context) {
+    if (MetadataOf(context, "token") != "token-" + std::to_string(expired + 1)) {
+      all_in_flight.arrive_and_wait();
+      return kInvalidToken;
+    }
+    return grpc::Status::OK;
+  };
+  Client& client = Start({}, WithUser());
+  for (expired = 1; expired <= 2; ++expired) {
+    std::vector<std::jthread> calls;
+    for (int i = 0; i < kCalls; ++i) {
+      calls.emplace_back([&] { EXPECT_EQ(client.Put("k", "v"), absl::OkStatus()); });
+    }
+    calls.clear();
+    ASSERT_EQ(logins, expired + 1);
+  }
+}
+
+TEST_F(ClientTest, AnotherCallsLoginNeitherOutlastsTheDeadlineNorPassesOnItsFailure) {
+  std::atomic<int> logins{0};
+  std::promise<void> begun, may_fail;
+  auth_.authenticate = [&](const pb::AuthenticateRequest&, pb::AuthenticateResponse& response) {
+    const int number = ++logins;
+    if (number == 2) {
+      begun.set_value();
+      may_fail.get_future().wait();
+      return grpc::Status(grpc::StatusCode::INTERNAL, "failed");
+    }
+    response.set_token("token-" + std::to_string(number));
+    return grpc::Status::OK;
+  };
+  kv_.put = [](ServerContext& context) {
+    return MetadataOf(context, "token") == "token-1" ? kInvalidToken : grpc::Status::OK;
+  };
+  Client& client = Start({}, WithUser());
+  std::jthread first([&] { EXPECT_EQ(client.Put("k", "v"), absl::InternalError("failed")); });
+  begun.get_future().wait();
+  std::jthread patient([&] { EXPECT_EQ(client.Put("k", "v"), absl::OkStatus()); });
+  EXPECT_EQ(client.Put(pb::PutRequest(), {.timeout = 200ms}).status().code(),
+            absl::StatusCode::kDeadlineExceeded);
+  EXPECT_EQ(logins, 2);
+  may_fail.set_value();
+  first.join();
+  patient.join();
+  EXPECT_EQ(logins, 3);
 }
 
 TEST_F(ClientTest, RejectionsWithoutSideEffectsAreRetried) {
