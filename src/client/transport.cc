@@ -2,9 +2,6 @@
 
 #include <grpc/grpc.h>
 #include <grpcpp/security/credentials.h>
-#include <grpcpp/security/tls_certificate_provider.h>
-#include <grpcpp/security/tls_certificate_verifier.h>
-#include <grpcpp/security/tls_credentials_options.h>
 
 #include <algorithm>
 #include <climits>
@@ -20,14 +17,12 @@
 #include "base/common/error_table.h"
 #include "base/common/go_text.h"
 #include "base/common/http_proxy.h"
-#include "base/common/pem.h"
 #include "base/common/semver.h"
 #include "base/common/shadow_socket.h"
 #include "base/common/url.h"
-#include "base/x509/issue.h"
 #include "base/x509/names.h"
-#include "base/x509/verify.h"
 #include "client/probe.h"
+#include "client/tls_files.h"
 #include "client/unary_call.h"
 #include "proto/etcdserverpb/rpc.grpc.pb.h"
 
@@ -98,82 +93,6 @@ std::string DialTarget(const Target& target, grpc::ChannelArguments& args) {
   }
   return "dns:///" + target.proxy->address;
 }
-
-// Verifies the server's certificate by the same rules as Go's TLS client. This class replaces
-// gRPC's built-in check, which has three drawbacks:
-// - It accepts only self-signed CAs as trust anchors.
-// - It falls back to the common name when it checks the host name.
-// - It does not say why it rejects a certificate.
-class ServerVerifier : public grpc::experimental::ExternalCertificateVerifier {
- public:
-  using Request = grpc::experimental::TlsCustomVerificationCheckRequest;
-  ServerVerifier(x509::Policy policy, std::string host)
-      : policy_(std::move(policy)), host_(std::move(host)) {}
-
-  bool Verify(Request* request, std::function<void(grpc::Status)>, grpc::Status* status) override {
-    const grpc::string_ref pem = request->peer_cert_full_chain();
-    const auto chain = x509::ParseCertificates({"the server's chain", {pem.data(), pem.size()}});
-    const std::string refusal =
-        chain.ok() ? x509::Verify(policy_, *chain, host_, std::time(nullptr)).reason
-                   : std::string(Message(chain.status()));
-    *status = refusal.empty() ? grpc::Status::OK
-                              : grpc::Status(grpc::StatusCode::UNAUTHENTICATED, refusal);
-    return true;  // Tells gRPC that the result is already in `status`.
-  }
-  void Cancel(Request*) override {}
-
- private:
-  const x509::Policy policy_;
-  const std::string host_;
-};
-
-// Returns the root CAs for gRPC in PEM format. ServerVerifier alone decides whom to trust, but gRPC
-// makes no handshake without a root CA, and the machine may have none. Without a CA file, gRPC
-// therefore gets an expired CA whose key is discarded.
-StatusOr<std::string> RootsForGrpc(const x509::File& ca) {
-  if (!ca.bytes.empty()) {
-    return StrictPem(ca.bytes);
-  }
-  MS_ASSIGN_OR_RETURN(const x509::KeyPair unused,
-                      x509::Issue({.subject = {{"CN", "unused"}}}, {}, nullptr));
-  return x509::CertificatePem(unused);
-}
-
-// Current gRPC deprecates the static certificate provider, but Debian's gRPC lacks its successor.
-#pragma GCC diagnostic push
-#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
-StatusOr<std::shared_ptr<grpc::ChannelCredentials>> TlsCredentials(const TlsOptions& tls,
-                                                                   const std::string& host) {
-  namespace e = grpc::experimental;
-  MS_ASSIGN_OR_RETURN(const x509::File ca, x509::ReadFile(tls.ca_file));
-  MS_ASSIGN_OR_RETURN(const x509::File cert, x509::ReadFile(tls.cert_file));
-  MS_ASSIGN_OR_RETURN(const x509::File key, x509::ReadFile(tls.key_file));
-  std::vector<e::IdentityKeyCertPair> identity;
-  if (!cert.path.empty()) {
-    MS_RETURN_IF_ERROR(x509::ParseKeyPair(cert, key).status());
-    identity.push_back(
-        {.private_key = StrictPem(key.bytes), .certificate_chain = StrictPem(cert.bytes)});
-  }
-  std::shared_ptr<e::CertificateVerifier> verifier = std::make_shared<e::NoOpCertificateVerifier>();
-  if (!tls.skip_verify) {
-    MS_ASSIGN_OR_RETURN(x509::Policy policy, x509::Trust(ca));
-    verifier = e::ExternalCertificateVerifier::Create<ServerVerifier>(
-        std::move(policy), tls.server_name.empty() ? host : tls.server_name);
-  }
-  e::TlsChannelCredentialsOptions options;
-  options.set_verify_server_certs(false);
-  options.set_check_call_host(false);
-  options.set_certificate_verifier(std::move(verifier));
-  MS_ASSIGN_OR_RETURN(const std::string roots, RootsForGrpc(ca));
-  options.set_certificate_provider(
-      std::make_shared<e::StaticDataCertificateProvider>(roots, identity));
-  options.watch_root_certs();
-  if (!identity.empty()) {
-    options.watch_identity_key_cert_pairs();
-  }
-  return e::TlsCredentials(options);
-}
-#pragma GCC diagnostic pop
 
 // Keeps gRPC's shutdown from overlapping with the exit of the process. gRPC shuts down in the
 // background if one of its own threads releases the last channel. The first call below waits for a
@@ -264,15 +183,12 @@ absl::Status WithDetail(absl::Status status, const grpc::ClientContext& context)
   return status;
 }
 
-}  // namespace
-
-absl::Status FromGrpc(const grpc::Status& status) {
-  return {static_cast<absl::StatusCode>(status.error_code()), status.error_message()};
-}
-
-absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
-                                                           const std::string& endpoint,
-                                                           ChannelOptions channel) {
+// Like OpenChannel(). Loads `files` if they are null and the endpoint needs them.
+absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannelWith(
+    std::shared_ptr<const TlsFiles>& files,
+    const Options& options,
+    const std::string& endpoint,
+    ChannelOptions channel) {
   static const bool registered = std::atexit(SettleGrpcAtExit) == 0;
   MS_CHECK(registered);
   const Target target = ParseEndpoint(endpoint);
@@ -284,7 +200,11 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& option
   }
   std::shared_ptr<grpc::ChannelCredentials> credentials = grpc::InsecureChannelCredentials();
   if (target.secure(options.tls)) {
-    MS_ASSIGN_OR_RETURN(credentials, TlsCredentials(options.tls, target.host));
+    if (files == nullptr) {
+      MS_ASSIGN_OR_RETURN(files, LoadTlsFiles(options.tls));
+    }
+    credentials = TlsCredentials(
+        files, options.tls.server_name.empty() ? target.host : options.tls.server_name);
     if (!options.tls.server_name.empty()) {
       args.SetSslTargetNameOverride(options.tls.server_name);
     }
@@ -295,6 +215,19 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& option
   }
   const std::string name = DialTarget(target, args);
   return grpc::CreateCustomChannel(name, credentials, args);
+}
+
+}  // namespace
+
+absl::Status FromGrpc(const grpc::Status& status) {
+  return {static_cast<absl::StatusCode>(status.error_code()), status.error_message()};
+}
+
+absl::StatusOr<std::shared_ptr<grpc::Channel>> OpenChannel(const Options& options,
+                                                           const std::string& endpoint,
+                                                           ChannelOptions channel) {
+  std::shared_ptr<const TlsFiles> files;
+  return OpenChannelWith(files, options, endpoint, channel);
 }
 
 EndpointRoute RouteTo(const Options& options, const std::string& endpoint) {
@@ -316,8 +249,10 @@ absl::StatusOr<std::shared_ptr<Transport>> Transport::Create(Options options) {
     return absl::InvalidArgumentError("etcdclient: no available endpoints");
   }
   std::shared_ptr<Transport> transport(new Transport());
+  std::shared_ptr<const TlsFiles> files;
   for (const std::string& endpoint : options.endpoints) {
-    MS_ASSIGN_OR_RETURN(transport->channels_.emplace_back(), OpenChannel(options, endpoint));
+    MS_ASSIGN_OR_RETURN(transport->channels_.emplace_back(),
+                        OpenChannelWith(files, options, endpoint, {}));
   }
   transport->options_ = std::move(options);
   {

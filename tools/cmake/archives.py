@@ -4,6 +4,15 @@ import re
 import subprocess
 from pathlib import Path
 
+# The functions of OpenSSL that gRPC calls, and those that it calls instead. tls_offer.cc and
+# grpc_pem.cc in src/client define and explain them.
+GRPC_RENAMES = {
+    'SSL_new': 'MainstayNewGrpcConnection',
+    'PEM_read_bio_X509': 'MainstayReadCertificate',
+    'PEM_read_bio_X509_AUX': 'MainstayReadTrustedCertificate',
+    'PEM_read_bio_PrivateKey': 'MainstayReadKey',
+}
+
 
 def archive_beside(word: str) -> Path | None:
     """Returns where the static library would be, if `word` is the path of a shared library."""
@@ -16,7 +25,6 @@ def prepared(archive: Path, objcopy: str, scratch: Path) -> Path:
     if archive.name != 'libgrpc.a':
         return archive
     copy = scratch / archive.name
-    # src/client/tls_offer.cc explains this.
-    rename = 'SSL_new=MainstayNewGrpcConnection'
-    subprocess.run([objcopy, '--redefine-sym', rename, archive, copy], check=True)
+    renames = [f'--redefine-sym={old}={new}' for old, new in GRPC_RENAMES.items()]
+    subprocess.run([objcopy, *renames, archive, copy], check=True)
     return copy
