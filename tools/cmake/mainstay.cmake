@@ -144,9 +144,14 @@ function(mainstay_tool name library)
   if(Python3_FOUND AND NOT MAINSTAY_SANITIZER)
     set(script ${CMAKE_CURRENT_FUNCTION_LIST_DIR}/link_tool)
     add_dependencies(${name} ms_lazy_curl)
+    set(stand_ins $<TARGET_FILE:ms_lazy_curl>)
+    if(TARGET ms_static_fmt)
+      add_dependencies(${name} ms_static_fmt)
+      list(APPEND stand_ins $<TARGET_FILE:ms_static_fmt>)
+    endif()
     set_target_properties(${name} PROPERTIES
-      CXX_LINKER_LAUNCHER "${Python3_EXECUTABLE};-B;${script};${CMAKE_OBJCOPY};$<TARGET_FILE:ms_lazy_curl>"
-      LINK_DEPENDS "${script};${CMAKE_CURRENT_FUNCTION_LIST_DIR}/archives.py;$<TARGET_FILE:ms_lazy_curl>")
+      CXX_LINKER_LAUNCHER "${Python3_EXECUTABLE};-B;${script};${CMAKE_OBJCOPY};${stand_ins};--"
+      LINK_DEPENDS "${script};${CMAKE_CURRENT_FUNCTION_LIST_DIR}/archives.py;${stand_ins}")
   endif()
 endfunction()
 

@@ -10,3 +10,9 @@ if(MAINSTAY_FAILPOINTS)
 endif()
 target_link_libraries(ms_common PRIVATE Boost::json OpenSSL::Crypto)
 target_include_directories(ms_common SYSTEM PRIVATE ${UTFCPP_INCLUDE_DIR})
+
+# Stands in for libfmt in the command-line tools. It depends on details of Debian's versions, 9 and 10.
+if(fmt_VERSION VERSION_LESS 11)
+  add_library(ms_static_fmt STATIC EXCLUDE_FROM_ALL static_fmt.cc)
+  target_link_libraries(ms_static_fmt PRIVATE mainstay_flags fmt::fmt)
+endif()
