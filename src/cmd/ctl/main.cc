@@ -3,9 +3,13 @@
 #include <openssl/crypto.h>
 
 #include <csignal>
+#include <cstdio>
+#include <cstdlib>
 #include <string>
 #include <string_view>
 #include <vector>
+
+#include "absl/base/config.h"
 
 #include "base/env/signals.h"
 #include "cmd/ctl/commands.h"
@@ -23,6 +27,14 @@ int main(int argc, char** argv) {
   std::string_view name = argc > 0 ? argv[0] : "mainstayctl";
   name = name.substr(name.rfind('/') + 1);
   const std::vector<std::string> args(argv + (argc > 0 ? 1 : 0), argv + argc);
-  return mainstay::cmd::ExplainFailure(mainstay::cmd::RunCommandLine(
+  const int code = mainstay::cmd::ExplainFailure(mainstay::cmd::RunCommandLine(
       name == "etcdctl" ? "etcdctl" : "mainstayctl", mainstay::cmd::MainstayctlRoot(), args));
+#if defined(__SANITIZE_ADDRESS__) || ABSL_HAVE_FEATURE(address_sanitizer) || \
+    defined(ABSL_HAVE_THREAD_SANITIZER)
+  return code;  // A sanitizer gives its verdict at a normal exit.
+#else
+  // Skip the destructors of the libraries' globals, which only free memory.
+  std::fflush(nullptr);
+  std::_Exit(code);
+#endif
 }
