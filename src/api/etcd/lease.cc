@@ -128,13 +128,15 @@ struct LeaseListing {
     const member::Operation admin{.access = member::Access::kAdmin};
     const bool is_root = server.Authorize(who, {&admin, 1}) == Error::kOk;
     const mvcc::ReadView view = server.View();
-    for (std::string from;;) {
+    etcdserverpb::LeaseTimeToLiveResponse part;  // Clear() keeps the memory of its strings.
+    for (std::string from;; part.Clear()) {
       const std::vector<std::string> keys = view.KeysOfLease(id, from, kListPartBytes);
-      etcdserverpb::LeaseTimeToLiveResponse part;
-      std::vector<member::Operation> operations;
+      std::vector<member::Operation> operations(is_root ? 1 : 0, admin);
       for (const std::string& key : keys) {
         part.add_keys(key);
-        operations.push_back(is_root ? admin : member::Operation{member::Access::kRead, key});
+        if (!is_root) {
+          operations.push_back({member::Access::kRead, key});
+        }
       }
       if (keys.empty() || !Append(part, operations)) {
         return;
