@@ -89,10 +89,12 @@ Printed Printer::Statuses(const std::vector<EndpointStatus>& endpoints) const {
                                        "downgrade enabled"}};
   for (const EndpointStatus& e : endpoints) {
     responses.rows.push_back(StatusRow(e));
-    responses.json.BeginObject()
-        .Add("Endpoint", e.endpoint)
-        .Add("Status", RawJson{ToJson(e.status)})
-        .End();
+    if (format_ == Format::kJson) {  // ToJson() first builds protobuf's descriptors, which is slow.
+      responses.json.BeginObject()
+          .Add("Endpoint", e.endpoint)
+          .Add("Status", RawJson{ToJson(e.status)})
+          .End();
+    }
     responses.fields += StatusFields(e);
   }
   return Render(responses);
@@ -103,10 +105,12 @@ Printed Printer::Hashes(const std::vector<EndpointHash>& endpoints) const {
   for (const EndpointHash& e : endpoints) {
     responses.rows.push_back(
         {e.endpoint, std::to_string(e.hash.hash()), std::to_string(e.hash.hash_revision())});
-    responses.json.BeginObject()
-        .Add("Endpoint", e.endpoint)
-        .Add("HashKV", RawJson{ToJson(e.hash)})
-        .End();
+    if (format_ == Format::kJson) {
+      responses.json.BeginObject()
+          .Add("Endpoint", e.endpoint)
+          .Add("HashKV", RawJson{ToJson(e.hash)})
+          .End();
+    }
     responses.fields += Header(e.hash.header());
     responses.fields += fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n",
                                     GoQuote(e.endpoint), e.hash.hash(), e.hash.hash_revision());
