@@ -255,6 +255,30 @@ class QuorumLossTest(FastTestCase):
         behind.stop()
         self.assert_refused('already recovered', [other], other.dir, '--from', target)
 
+    def test_writes_that_a_revert_has_discarded_are_not_taken_for_the_newest(self):
+        cluster = self.enterContext(BackupCluster(2))
+        cluster.save(cluster.start()[0], {'k': 'common'})
+        first, second = members = cluster.members
+
+        def restart_after(action):
+            for member in members:
+                member.kill()
+            for member in members:
+                action(member.dir, member.dir.with_suffix('.copy'))
+            cluster.start()
+
+        restart_after(shutil.copytree)
+        for key in WRITES:
+            first.put({key: 'discarded'})
+        cluster.wait_until_archived(first)
+        restart_after(lambda own, copy: (shutil.rmtree(own), copy.rename(own)))
+        first.put({'k': 'new'})
+        wait_until(lambda: len(cluster.lineages()) == 2, cluster.logs)
+        second.kill()
+        self.assert_refused('diverged copies', [first], '--from', cluster.target)
+        plan = self.plan([first], '--from', cluster.target, '--lineage', cluster.lineages()[-1])
+        self.assertIn(f'Newest:  {first.name}', plan)
+
 
 if __name__ == '__main__':
     main()

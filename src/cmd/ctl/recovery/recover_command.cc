@@ -44,6 +44,23 @@ StatusOr<uint64_t> TermOfSnapshot(const std::string& path) {
   return term;
 }
 
+// Returns FailedPrecondition if several directories on the target have the lineage ID `id`. They
+// have other entries under the same indexes, so a discarded one could seem ahead of the survivors.
+Status CheckHasNoCopies(const backup::Catalog& catalog, uint64_t id) {
+  std::vector<std::string> copies;
+  for (const backup::StoredLineage& stored : catalog) {
+    if (stored.lineage_id() == id) {
+      copies.push_back(backup::DescribeLineage(stored));
+    }
+  }
+  return copies.size() <= 1
+             ? absl::OkStatus()
+             : FailedPrecondition(
+                   "diverged copies of this cluster share the target. Choose the one that the "
+                   "survivors wrote with --lineage:\n  " +
+                   Join(copies, "\n  "));
+}
+
 // Reads the end of the archive. If it is ahead of the survivors, also proves that it can be
 // restored.
 StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
@@ -58,6 +75,7 @@ StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
     own.lineage = std::max(own.lineage, survivor.identity.lineage);
   }
   if (!filter.lineage && own.lineage != 0) {
+    MS_RETURN_IF_ERROR(CheckHasNoCopies(backups.catalog, own.lineage));
     filter.lineage = own.lineage;
   } else if (!filter.cluster && own.cluster != 0) {
     filter.cluster = ClusterId(own.cluster);
