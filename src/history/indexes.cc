@@ -53,7 +53,7 @@ void Indexes::ReportProgress(const backup::IndexTable& delta, MonoTime now) {
 
 void Indexes::ReportReplay() {
   if (!std::exchange(has_reported_, true)) {
-    report_("The history index lacks a part of the answer, so the backups are replayed.");
+    report_("The history index does not cover all of that period, so the backups are replayed.");
   }
 }
 

@@ -108,7 +108,7 @@ StatusOr<PastRange> PastReader::Read(const When& when,
   };
   StatusOr<PastRange> archived =
       ReadInBackups(read, fixed, revision.value_or(now.compact_revision()), check);
-  if (archived.ok() || archived.status() == failure) {
+  if (archived.ok() || OriginalMessage(archived.status()) == OriginalMessage(failure)) {
     return archived;
   }
   if (absl::IsNotFound(archived.status()) && now.compact_revision() <= 1) {

@@ -187,6 +187,13 @@ class PastTest(TestCase):
         part.touch()
         wait_until(lambda: not part.exists(), self.server.log)
 
+    def test_a_time_before_the_first_write_is_refused_with_one_reason(self):
+        self.start()
+        before = moment()
+        self.backup_cluster.save(self.server, {'k': 'v'})
+        error = self.ctl('get', 'k', '--at', before, code=1).stderr
+        self.assertEqual(error.count('is before the first write'), 1, error)
+
     def test_without_the_index_a_compaction_at_any_revision_changes_no_answer(self):
         then, _ = self.compact_step_by_step('--backup-index=false')
         self.assertEqual(list(self.backup_cluster.target.glob('*/index*')), [])
