@@ -37,9 +37,6 @@ void OfferWhatGoOffers(SSL* ssl) {
   }
   SSL_set_cipher_list(ssl, "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1");
   ERR_pop_to_mark();
-  // Like Go, send only the certificates of the client's file. OpenSSL would verify a single one and
-  // add its CA, which the server then has to parse.
-  SSL_set_mode(ssl, SSL_MODE_NO_AUTO_CHAIN);
 }
 
 }  // namespace

@@ -28,6 +28,8 @@ check "an intermediate CA works as a trust anchor" "$("$bin/mainstayctl" --endpo
 issue leaf root; cat leaf.crt root.crt >chain.crt; cat middle.crt root.crt >bundle.crt
 check "every endpoint gets the whole chain of --cert" \
   "$("$bin/mainstayctl" --endpoints "$secure,$second" --cacert middle.crt --cert chain.crt --key leaf.key endpoint status 2>&1 | grep -c '^https://')" 2
+check "--cacert completes the client's chain" \
+  "$("$bin/mainstayctl" --endpoints "$secure" --cacert bundle.crt --cert leaf.crt --key leaf.key endpoint status 2>&1 | grep -c '^https://')" 1
 
 # unreachable CAUSE ENDPOINT [FLAG...]: expects a request to ENDPOINT to time out with a hint that
 # matches the regular expression CAUSE. Prints a complaint if it does not, and nothing otherwise.
@@ -45,8 +47,6 @@ check "the last line of a connection error names the cause" "$(
   unreachable 'does not use TLS' "${plain/http/https}" "${as_root[@]}" &
   unreachable 'give --cert and --key' "$secure" --cacert middle.crt &
   unreachable 'client certificate outsider.crt' "$secure" --cacert middle.crt --cert outsider.crt --key outsider.key &
-  # As with etcdctl, --cacert does not complete the client's chain.
-  unreachable 'client certificate leaf.crt' "$secure" --cacert bundle.crt --cert leaf.crt --key leaf.key &
   wait
 )" ""
 check "a key that does not match the certificate is reported" \
