@@ -80,6 +80,7 @@ class WatchClient : public Client {
     const uint64_t dice = c_.world.random().Below(100);
     if (dice < 60) {
       stream_->RequestProgress();
+      ReadRevision();
     } else if (c_.load.steady()) {
       // All faults have ended. Do not stall or close the stream any more, so that the watches can
       // catch up.
@@ -94,6 +95,16 @@ class WatchClient : public Client {
   }
 
  private:
+  // Reports a revision read on any member, as the handler of an API server's read would.
+  void ReadRevision() {
+    const int at = AnyNode();
+    if (member::Server* server =
+            c_.client_network.Serving(at, c_.client_network.node(at).incarnation())) {
+      server->OnRevisionRead(
+          0, {watch::TopicOf(0, watches_[0].target.key), server->store().revision()});
+    }
+  }
+
   void Choose() {
     const uint64_t count = 1 + c_.world.random().Below(3);
     for (uint64_t i = 0; i < count; ++i) {

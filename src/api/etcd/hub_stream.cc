@@ -148,8 +148,9 @@ HubStream::HubStream(Call& call, Caller caller, HubListener& listener)
     : hub_(ServerOf(call).hub()),
       sink_(std::make_shared<Sink>(call, std::move(caller), listener, *this)) {
   const size_t request_max = call.loop().services().options().request_bytes_max;
-  id_ = hub_.OpenStream(
-      sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes, .owner = call.client().id()});
+  id_ = hub_.OpenStream(sink_, {.fragment_bytes = request_max + kGrpcOverheadBytes,
+                                .owner = call.client().id(),
+                                .host = call.client().host()});
   sink_->id_ = id_;
   // Fail the new watch stream if this member's store is damaged. The damage may have been found
   // just after the call passed its admission check. watch::Hub would miss this stream, because it

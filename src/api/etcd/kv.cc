@@ -193,7 +193,8 @@ void RespondToWriteTxn(const CallPtr& call, member::Reply&& reply) {
       std::make_shared<mvcc::TxnResult>(std::get<mvcc::TxnResult>(std::move(reply.body)));
   // After a conflict, the Kubernetes API server takes the object from its watch, at this revision.
   if (!result->succeeded && result->responses.empty()) {
-    ServerOf(*call).hub().OnRevisionRead(call->client().id(), header.revision);
+    const ClientRecord& client = call->client();
+    ServerOf(*call).OnRevisionRead(client.id(), {client.read_topic(), header.revision});
   }
   if (!HasDeferred(*result)) {
     return SendTxnResponse(call, header, *result, Error::kTimeout);

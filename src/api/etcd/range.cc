@@ -169,6 +169,14 @@ void ServeInline(const CallPtr& call, StatusOr<ErrorOr<mvcc::RangeResult>> found
   }
 }
 
+void ReportRevisionRead(Call& call, std::string_view key, int64_t revision) {
+  ClientRecord& client = call.client();
+  const watch::ReadTopic topic = watch::TopicOf(client.host(), key);
+  if (ServerOf(call).OnRevisionRead(client.id(), {topic, revision})) {
+    client.set_read_topic(topic);  // For the connection's conflicts, whose keys name no resource.
+  }
+}
+
 // Serves a Range from this member's local store. `bytes` is the encoded request, which `range`
 // points into.
 void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
@@ -183,7 +191,7 @@ void Serve(const CallPtr& call, Buffer bytes, const mvcc::RangeRequest& range) {
         found && (!scarce || found->kvs.empty() || found->kvs[0].size() <= kFirstChunkBytes)) {
       // The Kubernetes API server learns the current revision from a read of a missing key.
       if (found->count == 0 && range.limit == 1 && !range.serializable) {
-        ServerOf(*call).hub().OnRevisionRead(call->client().id(), found->revision);
+        ReportRevisionRead(*call, range.key, found->revision);
       }
       return ServeInline(call, ErrorOr<mvcc::RangeResult>(*std::move(found)));
     }

@@ -4,6 +4,7 @@
 #include <cmath>
 
 #include "api/rpc/cost_table.h"
+#include "base/common/crc32c.h"
 #include "base/common/renewal.h"
 #include "net/server/server.h"
 
@@ -26,6 +27,7 @@ void AddAsOnlyWriter(std::atomic<uint64_t>& counter, uint64_t amount) {
 
 ClientRecord::ClientRecord(uint32_t id, const net::Peer& peer, std::shared_ptr<void> certificate)
     : id_(id),
+      host_(Crc32c(std::string_view(peer.address).substr(0, peer.address.rfind(':')))),
       last_active_(peer.opened),
       newer_{peer.opened},
       older_{peer.opened},

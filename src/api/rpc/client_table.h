@@ -57,8 +57,13 @@ class ClientRecord {
     agent_.Set(agent);
     has_agent_ = true;
   }
+  // Remembers the topic of a revision read that another member has wanted (watch::ReadTopic).
+  void set_read_topic(uint32_t topic) { read_topic_ = topic; }
 
   uint32_t id() const { return id_; }
+  // Returns the CRC-32C of the client's IP address.
+  uint32_t host() const { return host_; }
+  uint32_t read_topic() const { return read_topic_; }
   bool has_agent() const { return has_agent_; }
   std::string_view agent() const { return agent_.view(); }
   std::string_view user() const { return user_.view(); }
@@ -75,6 +80,8 @@ class ClientRecord {
   };
 
   const uint32_t id_;
+  const uint32_t host_;
+  uint32_t read_topic_ = 0;
   bool has_agent_ = false;
   int64_t streams_ = 0;
   CallUsage usage_;

@@ -41,6 +41,7 @@
 #include "member/server/membership_changes.h"
 #include "member/server/peer_host.h"
 #include "member/server/quota_repeater.h"
+#include "member/server/read_relay.h"
 #include "member/server/server.h"
 #include "member/server/space_monitor.h"
 #include "member/server/store_jobs.h"
@@ -151,6 +152,7 @@ class Components final : public watch::HeaderSource,
   PeerRoutes routes;
   LineageGuard lineage_guard;
   watch::StoreHistory store_history;
+  ReadRelay read_relay;
   watch::Hub hub;
   SpaceState space;
   WriteExaminer examiner;

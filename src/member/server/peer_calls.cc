@@ -293,6 +293,15 @@ void ServeLeaseDeadlines(Components& member, PeerCall call) {
   member.lease_handover.Receive(std::move(call.request.body), std::move(call.respond));
 }
 
+void ServeRevisionReads(Components& member, PeerCall call) {
+  const auto reads = member.read_relay.Receive(call.from, call.request.body);
+  if (!reads) {
+    return call.respond(Unreadable());
+  }
+  member.hub.OnReadsElsewhere(*reads);
+  call.respond({kHttpOk});
+}
+
 }  // namespace
 
 void AddPeerCalls(Components& member) {
@@ -316,6 +325,7 @@ void AddPeerCalls(Components& member) {
   add(transport::kStateHashRoute, kHealthyStore, ServeStateHash);
   add(transport::kStoreRoute, kHealthyStore, ServeStore);
   add(transport::kLeaseDeadlinesRoute, kNothing, ServeLeaseDeadlines);
+  add(transport::kRevisionReadsRoute, kNothing, ServeRevisionReads);
 }
 
 std::string_view PromoteErrorText(Error error) {

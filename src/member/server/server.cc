@@ -359,6 +359,11 @@ watch::Hub& Server::hub() {
   return parts_->hub;
 }
 
+bool Server::OnRevisionRead(uint64_t owner, watch::RevisionRead read) {
+  parts_->hub.OnRevisionRead(owner, read.revision);
+  return parts_->read_relay.OnRead(read);
+}
+
 std::shared_ptr<const membership::View> Server::Members() const {
   return parts_->boot.cluster->view();
 }

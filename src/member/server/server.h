@@ -320,6 +320,9 @@ class Server {
   // Returns the object that serves all watch streams of this member. It matches each new event
   // against the watches and sends the event to their clients.
   watch::Hub& hub();
+  // Reports a revision read on the connection `owner` to the hub, and to the other members that
+  // have asked for its topic. Returns true if there are such members. Thread-safe.
+  bool OnRevisionRead(uint64_t owner, watch::RevisionRead read);
 
   // ---- Cluster membership
   //

@@ -752,15 +752,17 @@ bool Router::Deliver(MemberId origin, const Buffer& payload) {
 // ---- Calls
 
 // A lease renewal is urgent and may be repeated, so it never depends on an HTTP connection alone,
-// which may have died unnoticed. Other calls use envelopes only while the link is in trouble. They
-// are sent once, in an envelope or over HTTP, because it may not be safe to execute them twice.
+// which may have died unnoticed. Revision reads are frequent, and an envelope costs less. Other
+// calls use envelopes only while the link is in trouble. All but renewals are sent once, in an
+// envelope or over HTTP, because it may not be safe to execute them twice.
 void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, CallDone done) {
   if (kStoreRoute.Matches(call.path) || kProcessRoute.Matches(call.path)) {
     // The first asks `to` for a snapshot, which cannot take a detour. The second asks which process
     // is at the address of `to`, whereas an envelope would reach the one that is connected.
     return p_.network.SendCall(to, std::move(call), timeout, std::move(done));
   }
-  const bool renews = kLeaseRenewRoute.Matches(call.path);
+  const bool prefers_envelope =
+      kLeaseRenewRoute.Matches(call.path) || kRevisionReadsRoute.Matches(call.path);
   Output out;
   // The host may be used only between Start() and Stop(). A call to a peer of another lineage goes
   // over HTTP, where Caller lets only the calls that compare lineages pass.
@@ -776,7 +778,7 @@ void Router::SendCall(MemberId to, Call call, std::chrono::nanoseconds timeout, 
     // Without pings from the peer, no path is known to work. The only attempt is then better spent
     // on HTTP, which at least reports a refused connection at once.
     const bool needs_detour = takes_envelopes && peer->paths.Troubled() && peer->paths.Responds();
-    if (takes_envelopes && within_limits && (renews || needs_detour)) {
+    if (takes_envelopes && within_limits && (prefers_envelope || needs_detour)) {
       const uint64_t id = ++last_call_;
       OpenCall& open =
           calls_[id] = {to, peer->process, call, p_.clock.Now() + timeout, 0, std::move(done)};

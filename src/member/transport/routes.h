@@ -53,6 +53,8 @@ inline constexpr Route kStateHashRoute{"GET", "/mainstay/state-hash"};
 inline constexpr Route kStoreRoute{"POST", "/mainstay/store", kProtobufBody};
 // Passes the former leader's lease deadlines on (member/server/lease_handover.h).
 inline constexpr Route kLeaseDeadlinesRoute{"POST", "/mainstay/lease-deadlines", kBinaryBody};
+// Asks for revision reads, and passes them on (member/server/read_relay.h).
+inline constexpr Route kRevisionReadsRoute{"POST", "/mainstay/revision-reads", kProtobufBody};
 
 // Returns true if any peer may request `path`. Other paths are closed to a peer of another lineage.
 // These stay open because members need them to compare their lineages and processes.

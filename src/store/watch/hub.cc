@@ -105,7 +105,8 @@ Hub::Hub(Params params)
                                                                   .pool = params.pool,
                                                                   .stats = impl_->stats,
                                                                   .seed = params.random.Next64(),
-                                                                  .revision = params.revision}));
+                                                                  .revision = params.revision,
+                                                                  .others = params.others}));
   }
 }
 
@@ -229,6 +230,15 @@ bool Hub::Progress(StreamId stream) {
 void Hub::OnRevisionRead(uint64_t owner, int64_t revision) {
   for (const std::unique_ptr<Shard>& shard : impl_->shards) {
     shard->OnRevisionRead(owner, revision);
+  }
+}
+
+void Hub::OnReadsElsewhere(const std::vector<RevisionRead>& reads) {
+  for (const std::unique_ptr<Shard>& shard : impl_->shards) {
+    if (!reads.empty() && shard->open_streams().load() > 0) {
+      // After a loss, the client's next progress request ends its wait.
+      std::ignore = shard->inbox()->TryPush(message::ReadsElsewhere{reads});
+    }
   }
 }
 

@@ -70,6 +70,27 @@ class HeaderSource {
   virtual ResponseHeader Header() const = 0;
 };
 
+// Identifies one host's cache of one Kubernetes resource, with the same value on every member. A
+// collision only causes needless progress notifications.
+using ReadTopic = uint32_t;
+// Returns the topic of a watch or a revision read of `key`. `host` is the CRC-32C of the client's
+// IP address. A final slash does not count, because the API server leaves it out of its reads.
+ReadTopic TopicOf(uint32_t host, std::string_view key);
+
+// See Hub::OnRevisionRead().
+struct RevisionRead {
+  ReadTopic topic = 0;
+  int64_t revision = 0;
+};
+
+// The hub's view of the other members. Implementations must be thread-safe and must not block.
+class OtherMembers {
+ public:
+  virtual ~OtherMembers() = default;
+  // Asks them for the revision reads of `topic`, which then go to Hub::OnReadsElsewhere().
+  virtual void WantReads(ReadTopic topic) = 0;
+};
+
 // The interface through which the hub sends responses on one gRPC Watch call. The RPC layer
 // implements it. The hub makes all calls to a given StreamSink from the same thread.
 class StreamSink {
@@ -110,6 +131,7 @@ struct StreamOptions {
   size_t fragment_bytes = (1536 << 10) + (512 << 10);
   // Any number that identifies the stream's connection, for Hub::Inspect() and OnRevisionRead().
   uint64_t owner = 0;
+  uint32_t host = 0;  // See TopicOf().
 };
 
 // The state of one watcher, as Hub::Inspect() reports it.
@@ -207,7 +229,8 @@ class Hub {
     // The thread pool that reads past events from `history`. If this is null, the threads that
     // serve the watch streams do those reads themselves.
     WorkPool* pool = nullptr;
-    int64_t revision = 1;  // The store's current revision.
+    int64_t revision = 1;            // The store's current revision.
+    OtherMembers* others = nullptr;  // Null if there are none.
   };
   // Creates the hub and registers the watch metrics. No thread runs before Start().
   // REQUIRES: params.options.shards > 0.
@@ -288,6 +311,9 @@ class Hub {
   // Kubernetes API server then waits for its watch to get there. The owner's stream that last
   // requested progress gets a follow-up notification, unless it already knows that revision.
   void OnRevisionRead(uint64_t owner, int64_t revision);
+  // Reports revision reads that other members have served. The streams with their topics get a
+  // follow-up notification once this member has that revision. A full request queue drops them.
+  void OnReadsElsewhere(const std::vector<RevisionRead>& reads);
   // Closes the stream and removes its watchers. This works even if the request queue is full.
   // Closing is asynchronous, so the hub may still call the stream's StreamSink after this method
   // returns.

@@ -124,7 +124,7 @@ bool Shard::RunOnce() {
   new_events_.store(0);
   bool did = CollectDrained();
   did |= inbox_->PopAll(&messages_);
-  const absl::btree_set<uint64_t> readers = revision_reads_.Take();
+  absl::btree_set<uint64_t> readers = revision_reads_.Take();
   // Process new events after popping the requests, but before handling them. A client may have read
   // revision R before it sent its watch request. This order ensures that R has been processed by
   // then, so the response never reports a revision older than R.
@@ -138,7 +138,7 @@ bool Shard::RunOnce() {
   did |= EndStalled();
   did |= CatchUp();
   ReleaseHistory();
-  did |= FollowUpReads(readers);
+  did |= FollowUpReads(std::move(readers));
   did |= RespondToProgressRequests();
   did |= SendFollowUps();
   light_.store(index_.size() <= kInlineWatchersMax && catch_up_.empty() && blocked_streams_ == 0);
@@ -226,6 +226,8 @@ void Shard::Handle(ShardMessage message) {
     EndAllStreams(end->error);
   } else if (const auto* inspect = std::get_if<message::Inspect>(&message)) {
     HandleInspect(*inspect);
+  } else if (const auto* elsewhere = std::get_if<message::ReadsElsewhere>(&message)) {
+    HandleReadsElsewhere(elsewhere->reads);
   } else if (auto* history = std::get_if<message::History>(&message)) {
     HandleHistory(std::move(*history));
   } else if (const auto* create = std::get_if<message::Create>(&message)) {
@@ -409,6 +411,7 @@ void Shard::HandleClose(uint64_t number) {
   ticks_.erase({stream->next_tick, number});
   progress_wanted_.erase(number);
   follow_up_until_.erase(number);
+  topics_.erase({stream->topic.value_or(0), number});
   revision_reads_.Unsubscribe(stream->options.owner, number);
   blocked_streams_ -= stream->credit.full() ? 1 : 0;
   --p_.stats->streams;

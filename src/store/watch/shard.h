@@ -84,6 +84,9 @@ struct EndAllStreams {
 struct Inspect {
   std::function<void(const WatcherState&)> visit;
 };
+struct ReadsElsewhere {
+  std::vector<RevisionRead> reads;
+};
 struct History {
   HistorySource::Request request;
   Error error = Error::kOk;
@@ -104,6 +107,7 @@ using ShardMessage = std::variant<message::Open,
                                   message::Compaction,
                                   message::EndAllStreams,
                                   message::Inspect,
+                                  message::ReadsElsewhere,
                                   message::History>;
 
 // A flow control report: `bytes` more bytes of a stream's buffered responses have been written to
@@ -183,6 +187,10 @@ struct Stream {
   // Grows when the client requests progress long after such a read, and shrinks when it does so at
   // once. While it is positive, the client seems to send some of its reads to other members.
   std::chrono::nanoseconds unexplained_wait{};
+  // The topic for which the other members were last asked, and the earliest time to ask again.
+  std::optional<ReadTopic> topic;
+  MonoTime next_ask = MonoTime::zero();
+  bool gets_reads_from_others = false;  // True once they have passed on a read of that topic.
   // Client requests that arrived while the stream's send buffer was full. They wait until the
   // buffer has space again, because their responses would make the buffer grow further.
   std::deque<ShardMessage> deferred;
@@ -207,6 +215,7 @@ class Shard : public Task {
     std::shared_ptr<Stats> stats;
     uint64_t seed;
     int64_t revision;
+    OtherMembers* others;
   };
   explicit Shard(Params params);
   ~Shard() override;
@@ -377,9 +386,12 @@ class Shard : public Task {
   // Arranges for the follow-up notifications of a stream whose progress request has just been
   // answered. These are progress notifications that the client has not requested.
   void PlanFollowUps(Stream& stream);
-  // Sends follow-up notifications to the streams whose clients have read a new revision. Returns
-  // true if there were any.
-  bool FollowUpReads(const absl::btree_set<uint64_t>& streams);
+  // Asks the other members for the revision reads that concern `stream`, unless that was just done.
+  void AskOthers(Stream& stream);
+  void HandleReadsElsewhere(const std::vector<RevisionRead>& reads);
+  // Sends follow-up notifications to the streams whose clients have read a new revision. These
+  // are `streams`, and those in `awaited_` whose revision has arrived. Returns true if there were any.
+  bool FollowUpReads(absl::btree_set<uint64_t> streams);
   // Starts or extends the period in which the stream takes part in the rounds of SendFollowUps().
   void JoinRounds(const Stream& stream);
   bool FollowUpsPending() const { return !follow_up_until_.empty() && followed_up_ < seen_; }
@@ -463,6 +475,10 @@ class Shard : public Task {
   // Stream::number.
   std::set<uint64_t> progress_wanted_;
   RevisionReads revision_reads_;
+  // Each Stream::topic with its Stream::number.
+  absl::btree_set<std::pair<ReadTopic, uint64_t>> topics_;
+  // The revisions that clients have read on other members, each with the Stream::number to notify.
+  absl::btree_set<std::pair<int64_t, uint64_t>> awaited_;
   // The time until which a stream takes part in the rounds of follow-up notifications, keyed by
   // Stream::number. An expired entry is removed by the next round, so it needs no timer.
   absl::btree_map<uint64_t, MonoTime> follow_up_until_;

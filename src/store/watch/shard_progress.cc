@@ -1,13 +1,15 @@
 // The part of Shard that sends progress notifications: requested ones, periodic ones and follow-ups.
 //
 // A follow-up answers a revision read on the stream's connection. If the client sends its reads to
-// other members too, this member cannot see them. The stream then also takes part in rounds, which
-// report every new revision at a limited rate. See docs/dev/requests.md#follow-up-notifications.
+// other members too, they are asked to pass those on. Until they do, the stream takes part in
+// rounds, which report every new revision at a limited rate. See
+// docs/dev/requests.md#follow-up-notifications.
 #include <algorithm>
 #include <chrono>
 #include <optional>
 
 #include "base/common/check.h"
+#include "base/common/crc32c.h"
 #include "base/common/failpoint.h"
 #include "base/common/fault_injection.h"
 #include "store/watch/shard.h"
@@ -35,8 +37,17 @@ constexpr size_t kReadFollowUpWatchersMax = 4;
 // A client that waits for the follow-up of a read requests progress within about this time of it.
 // Later requests add up in Stream::unexplained_wait, so a single late one starts only a few rounds.
 constexpr std::chrono::nanoseconds kReadToRequest = std::chrono::milliseconds(3);
+// The other members are asked at most this often for the reads of one stream. They forget a topic
+// when they restart, so once is not enough.
+constexpr std::chrono::nanoseconds kAskInterval = std::chrono::seconds(1);
+// Bounds the memory of Shard::awaited_ on a member that lags behind.
+constexpr size_t kAwaitedMax = 10'000;
 
 }  // namespace
+
+ReadTopic TopicOf(uint32_t host, std::string_view key) {
+  return Crc32cExtend(host, key.ends_with('/') ? key.substr(0, key.size() - 1) : key);
+}
 
 std::optional<int64_t> Shard::ProgressRevision(const Stream& stream) const {
   if (stream.credit.blocked() || stream.unsynced.size() > kProgressScanMax) {
@@ -105,10 +116,46 @@ void Shard::PlanFollowUps(Stream& stream) {
       return;  // This member sees all reads, so rounds would only cost the client processor time.
     }
   }
-  JoinRounds(stream);
+  AskOthers(stream);
+  if (!stream.gets_reads_from_others) {
+    JoinRounds(stream);
+  }
 }
 
-bool Shard::FollowUpReads(const absl::btree_set<uint64_t>& streams) {
+void Shard::AskOthers(Stream& stream) {
+  // Only a stream with one watcher has a topic, and the API server has no others.
+  if (p_.others == nullptr || stream.watchers.size() != 1 || now_ < stream.next_ask) {
+    return;
+  }
+  const ReadTopic topic = TopicOf(stream.options.host, stream.watchers.begin()->second->range.key);
+  if (stream.topic != topic) {
+    topics_.erase({stream.topic.value_or(0), stream.number});
+    topics_.emplace(topic, stream.number);
+    stream.topic = topic;
+    stream.gets_reads_from_others = false;
+  }
+  stream.next_ask = now_ + kAskInterval;
+  p_.others->WantReads(topic);
+}
+
+void Shard::HandleReadsElsewhere(const std::vector<RevisionRead>& reads) {
+  for (const RevisionRead& read : reads) {
+    for (auto at = topics_.lower_bound({read.topic, 0});
+         at != topics_.end() && at->first == read.topic && awaited_.size() < kAwaitedMax; ++at) {
+      Stream& stream = *Find(at->second);
+      stream.gets_reads_from_others = true;
+      stream.unexplained_wait = {};
+      follow_up_until_.erase(stream.number);
+      awaited_.emplace(read.revision, stream.number);
+    }
+  }
+}
+
+bool Shard::FollowUpReads(absl::btree_set<uint64_t> streams) {
+  while (!awaited_.empty() && awaited_.begin()->first <= seen_) {
+    streams.insert(awaited_.begin()->second);
+    awaited_.erase(awaited_.begin());
+  }
   for (const uint64_t number : streams) {
     Stream* stream = Find(number);
     if (stream == nullptr || stream->live_watchers == 0 ||

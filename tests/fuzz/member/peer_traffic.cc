@@ -178,7 +178,7 @@ transport::Call PeerTraffic::Call() {
     }
     return out;
   };
-  switch (in_.Byte() % 10) {
+  switch (in_.Byte() % 11) {
     case 0:
       return {"GET", in_.Pick({"/members", "/version", "/downgrade/enabled", "/raft/probing",
                                "/mainstay/state-hash", "/mainstay/features", "/mainstay/report",
@@ -205,6 +205,9 @@ transport::Call PeerTraffic::Call() {
       request.set_applied_index(Near(1));
       return {"POST", "/mainstay/store", "", request.SerializeAsString()};
     }
+    case 8:
+      return {"POST", "/mainstay/revision-reads", "",
+              BuildMessage("mainstay.RevisionReads", server, in_)};
     default:
       const std::string name = in_.Pick({"Clients", "KillClient", "Watchers", "SlowRequests",
                                          "Traffic", "Diagnostics", "KeyHistory", "RevisionAtTime",

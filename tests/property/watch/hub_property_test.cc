@@ -209,6 +209,10 @@ void HubProperty::Step() {
         Progress(*client.stream);
       }
       hub_->OnRevisionRead(rng_->Below(kOwners), store_.revision());
+      if (!others_.wanted.empty()) {
+        hub_->OnReadsElsewhere({{others_.wanted[rng_->Below(others_.wanted.size())],
+                                 store_.revision() + static_cast<int64_t>(rng_->Below(3))}});
+      }
       break;
     case 7:
       if (rng_->Below(4) == 0) {

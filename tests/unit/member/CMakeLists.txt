@@ -15,7 +15,7 @@ mainstay_test(server_parts_test
   DEPS kube server proto sim_disk)
 # Tests of complete members, both alone and in clusters.
 mainstay_test(server_member_test
-  SRCS server/cluster_consistency_test.cc server/cluster_abandoned_test.cc server/cluster_leases_test.cc server/cluster_members_test.cc server/cluster_test.cc server/cluster_wire_test.cc
+  SRCS server/cluster_consistency_test.cc server/cluster_abandoned_test.cc server/cluster_leases_test.cc server/cluster_members_test.cc server/cluster_reads_test.cc server/cluster_test.cc server/cluster_wire_test.cc
        replication/install_test.cc server/member_copies_test.cc server/member_put_test.cc server/member_requests_test.cc repair/store_repair_test.cc
   DEPS kube server proto sim_disk EXTENDED)
 # Tests of bootstrap, snapshot restore and the takeover of an etcd data directory.

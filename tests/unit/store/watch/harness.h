@@ -41,6 +41,12 @@ class FakeHeader : public HeaderSource {
   }
 };
 
+class FakeOthers : public OtherMembers {
+ public:
+  void WantReads(ReadTopic topic) override { wanted.push_back(topic); }
+  std::vector<ReadTopic> wanted;
+};
+
 // A put or a deletion to be written to the FakeStore.
 struct Op {
   std::string key;
@@ -239,7 +245,8 @@ class HubFixture : public testing::Test {
                                              .random = random_,
                                              .metrics = *registry_,
                                              .pool = pool,
-                                             .revision = store_.revision()});
+                                             .revision = store_.revision(),
+                                             .others = &others_});
   }
   TestStream& Open(StreamOptions options = {}) {
     auto stream = std::make_unique<TestStream>();
@@ -336,6 +343,7 @@ class HubFixture : public testing::Test {
 
   FakeClock clock_;
   FakeHeader header_;
+  FakeOthers others_;
   FakeStore store_;
   SeededRandom random_{42};
   bool live_prev_ = true;

@@ -478,6 +478,47 @@ TEST_F(HubRevisionReadTest, RoundsRunOnlyWhileReadsSeemToGoToOtherMembers) {
   EXPECT_EQ(requests, 40) << "120 ms at most are remembered, and each request pays off 3 ms";
 }
 
+TEST_F(HubRevisionReadTest, OtherMembersAreAskedOnlyAfterLateRequestsAndOnceASecond) {
+  TestStream& s = OpenCache(1);
+  EXPECT_EQ(others_.wanted, std::vector{TopicOf(0, "k")});
+  EXPECT_TRUE(RequestStartsRounds(s, milliseconds(5)));
+  Advance(minutes(1));
+  EXPECT_FALSE(RequestStartsRounds(s, milliseconds(0)));
+  EXPECT_EQ(others_.wanted.size(), 1u);
+  EXPECT_TRUE(RequestStartsRounds(s, milliseconds(5)));
+  EXPECT_EQ(others_.wanted.size(), 2u);
+}
+
+TEST_F(HubRevisionReadTest, AReadElsewhereIsFollowedUpOnceItsRevisionHasArrived) {
+  TestStream& s = OpenCache(1);
+  Put("other");
+  hub_->OnReadsElsewhere({{TopicOf(1, "k"), store_.revision()},
+                          {TopicOf(0, "l"), store_.revision()},
+                          {TopicOf(0, "k/"), store_.revision() + 1}});
+  Run();
+  EXPECT_TRUE(Quiet(s));
+  PutAfter(milliseconds(0), "other");
+  ExpectFollowUp(s);
+  PutAfter(milliseconds(10), "other");
+  EXPECT_TRUE(Quiet(s));
+
+  hub_->OnReadsElsewhere({{TopicOf(0, "k"), store_.revision() + 1}});
+  hub_->CloseStream(s.id);
+  hub_->OnReadsElsewhere({{TopicOf(0, "k"), store_.revision()}});
+  Run();
+  PutAfter(milliseconds(0), "other");
+  EXPECT_TRUE(Quiet(s));
+}
+
+TEST_F(HubRevisionReadTest, AReadElsewhereEndsTheRounds) {
+  TestStream& s = OpenAndRequest(1, 1);
+  hub_->OnReadsElsewhere({{TopicOf(0, "k"), store_.revision()}});
+  Run();
+  PutAfter(milliseconds(10), "other");
+  EXPECT_TRUE(Quiet(s));
+  EXPECT_FALSE(RequestStartsRounds(s, minutes(1)));
+}
+
 TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
   Start({.progress_interval = minutes(10)});
   TestStream& s = OpenWatch({.key = "k", .progress_notify = true});
