@@ -3,14 +3,18 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <csignal>
 #include <numeric>
+#include <system_error>
 
 #include "base/common/go_text.h"
 
 namespace mainstay::cmd {
 namespace {
+
+std::atomic<int> output_error{0};  // The errno of the last failure of Out(), or 0.
 
 // Returns the flags that the last command in `path` inherits from its ancestors, starting with
 // those of the root.
@@ -308,7 +312,11 @@ int RunCommandLine(const std::string& program,
   if (!invocation.command->run) {
     return PrintHelp(program, found.path);
   }
-  return invocation.command->run(invocation);
+  const int code = invocation.command->run(invocation);
+  // Otherwise a dump to a full disk would look complete.
+  return code == 0 && output_error != 0 ? Fail(1, "failed to write the output: " +
+                                                      std::system_category().message(output_error))
+                                        : code;
 }
 
 bool ActsAsEtcdTool(std::string_view program) {
@@ -333,6 +341,8 @@ void Out(std::string_view text) {
     // SIGPIPE to survive closed sockets.
     std::signal(SIGPIPE, SIG_DFL);
     std::raise(SIGPIPE);
+  } else if (!written && errno != EBADF) {  // Whoever closes stdout wants no output.
+    output_error = errno;
   }
 }
 

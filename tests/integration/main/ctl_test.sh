@@ -25,6 +25,8 @@ ctl+=(--endpoints "$plain")
 as_root=(--cacert middle.crt --cert root.crt --key root.key)
 
 check "an intermediate CA works as a trust anchor" "$("$bin/mainstayctl" --endpoints "$secure" "${as_root[@]}" put k v 2>&1)" OK
+check "output that cannot be written is an error" \
+  "$("${ctl[@]}" version 2>&1 >/dev/full; echo "code $?")" $'Error: failed to write the output: No space left on device\ncode 1'
 issue leaf root; cat leaf.crt root.crt >chain.crt; cat middle.crt root.crt >bundle.crt
 check "every endpoint gets the whole chain of --cert" \
   "$("$bin/mainstayctl" --endpoints "$secure,$second" --cacert middle.crt --cert chain.crt --key leaf.key endpoint status 2>&1 | grep -c '^https://')" 2
