@@ -191,6 +191,10 @@ struct Stream {
   std::optional<ReadTopic> topic;
   MonoTime next_ask = MonoTime::zero();
   bool gets_reads_from_others = false;  // True once they have passed on a read of that topic.
+  // The last progress request, and `unexplained_wait` before it. A read that another member passes
+  // on can arrive after the request that it has caused.
+  std::optional<MonoTime> requested_at;
+  std::chrono::nanoseconds wait_before_request{};
   // Client requests that arrived while the stream's send buffer was full. They wait until the
   // buffer has space again, because their responses would make the buffer grow further.
   std::deque<ShardMessage> deferred;

@@ -1,12 +1,13 @@
 // The part of Shard that sends progress notifications: requested ones, periodic ones and follow-ups.
 //
 // A follow-up answers a revision read on the stream's connection. If the client sends its reads to
-// other members too, they are asked to pass those on. Until they do, the stream takes part in
-// rounds, which report every new revision at a limited rate. See
+// other members too, they are asked to pass those on. While some are missing, the stream takes part
+// in rounds, which report every new revision at a limited rate. See
 // docs/dev/requests.md#follow-up-notifications.
 #include <algorithm>
 #include <chrono>
 #include <optional>
+#include <utility>
 
 #include "base/common/check.h"
 #include "base/common/crc32c.h"
@@ -37,6 +38,8 @@ constexpr size_t kReadFollowUpWatchersMax = 4;
 // A client that waits for the follow-up of a read requests progress within about this time of it.
 // Later requests add up in Stream::unexplained_wait, so a single late one starts only a few rounds.
 constexpr std::chrono::nanoseconds kReadToRequest = std::chrono::milliseconds(3);
+// The same for a stream whose reads travel between members, which takes longer on a busy host.
+constexpr std::chrono::nanoseconds kPassedReadToRequest = std::chrono::milliseconds(20);
 // The other members are asked at most this often for the reads of one stream. They forget a topic
 // when they restart, so once is not enough.
 constexpr std::chrono::nanoseconds kAskInterval = std::chrono::seconds(1);
@@ -108,18 +111,19 @@ void Shard::PlanFollowUps(Stream& stream) {
     return;
   }
   revision_reads_.Subscribe(stream.options.owner, stream.number, stream.progress_revision);
+  stream.requested_at = now_;
+  stream.wait_before_request = stream.unexplained_wait;
   if (stream.revision_read_at.has_value()) {
+    const auto allowed = stream.gets_reads_from_others ? kPassedReadToRequest : kReadToRequest;
     stream.unexplained_wait =
-        std::clamp(stream.unexplained_wait + (now_ - *stream.revision_read_at) - kReadToRequest,
+        std::clamp(stream.unexplained_wait + (now_ - *stream.revision_read_at) - allowed,
                    std::chrono::nanoseconds::zero(), kFollowUpPeriod);
     if (stream.unexplained_wait.count() == 0) {
       return;  // This member sees all reads, so rounds would only cost the client processor time.
     }
   }
   AskOthers(stream);
-  if (!stream.gets_reads_from_others) {
-    JoinRounds(stream);
-  }
+  JoinRounds(stream);
 }
 
 void Shard::AskOthers(Stream& stream) {
@@ -143,9 +147,18 @@ void Shard::HandleReadsElsewhere(const std::vector<RevisionRead>& reads) {
     for (auto at = topics_.lower_bound({read.topic, 0});
          at != topics_.end() && at->first == read.topic && awaited_.size() < kAwaitedMax; ++at) {
       Stream& stream = *Find(at->second);
-      stream.gets_reads_from_others = true;
-      stream.unexplained_wait = {};
-      follow_up_until_.erase(stream.number);
+      if (!std::exchange(stream.gets_reads_from_others, true)) {
+        stream.unexplained_wait = stream.wait_before_request = {};
+      }
+      if (const auto requested = std::exchange(stream.requested_at, std::nullopt);
+          requested && now_ - *requested <= kPassedReadToRequest) {
+        stream.unexplained_wait = std::max(stream.wait_before_request - kPassedReadToRequest,
+                                           std::chrono::nanoseconds::zero());
+        if (stream.unexplained_wait.count() == 0) {
+          follow_up_until_.erase(stream.number);
+        }
+      }
+      stream.revision_read_at = now_;
       awaited_.emplace(read.revision, stream.number);
     }
   }

@@ -57,7 +57,8 @@ Status CheckHasNoCopies(const backup::Catalog& catalog, uint64_t id) {
              ? absl::OkStatus()
              : FailedPrecondition(
                    "diverged copies of this cluster share the target. Choose the one that the "
-                   "survivors wrote with --lineage:\n  " +
+                   "survivors wrote with --lineage. After a revert, that is the diverged copy:\n "
+                   " " +
                    Join(copies, "\n  "));
 }
 

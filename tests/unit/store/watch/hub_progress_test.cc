@@ -510,13 +510,29 @@ TEST_F(HubRevisionReadTest, AReadElsewhereIsFollowedUpOnceItsRevisionHasArrived)
   EXPECT_TRUE(Quiet(s));
 }
 
-TEST_F(HubRevisionReadTest, AReadElsewhereEndsTheRounds) {
+TEST_F(HubRevisionReadTest, RoundsRunOnlyWhileSomeReadsElsewhereAreNotPassedOn) {
   TestStream& s = OpenAndRequest(1, 1);
   hub_->OnReadsElsewhere({{TopicOf(0, "k"), store_.revision()}});
   Run();
   PutAfter(milliseconds(10), "other");
   EXPECT_TRUE(Quiet(s));
-  EXPECT_FALSE(RequestStartsRounds(s, minutes(1)));
+  EXPECT_FALSE(RequestStartsRounds(s, milliseconds(15)));
+
+  // The request overtakes its read.
+  Advance(minutes(1));
+  Request(s);
+  Advance(milliseconds(15));
+  hub_->OnReadsElsewhere({{TopicOf(0, "k"), store_.revision()}});
+  Run();
+  PutAfter(milliseconds(10), "other");
+  EXPECT_TRUE(Quiet(s));
+
+  // A third member passes nothing on, for example because it runs etcd.
+  EXPECT_TRUE(RequestStartsRounds(s, minutes(1)));
+  Advance(milliseconds(15));
+  hub_->OnReadsElsewhere({{TopicOf(0, "k"), store_.revision()}});
+  Run();
+  EXPECT_TRUE(RequestStartsRounds(s, milliseconds(0)));
 }
 
 TEST_F(HubProgressTest, PeriodicComesPerWatcherWithJitterWhenIdle) {
