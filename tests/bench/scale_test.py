@@ -103,13 +103,13 @@ class LargestTest(TestCase):
         run['sample'][0]['members'].append({'in_use': 32e9})
         return run
 
-    def test_only_the_election_may_delay_a_write(self):
+    def test_no_step_may_delay_a_write_by_more_than_a_second(self):
         run = self.good_run()
-        run['renewal'][7 * 12 - 2].update(seconds=3)
+        run['renewal'][2 * 12 - 2].update(seconds=0.9)
         result = largest.summary(run)
         self.assertIsNone(result['failure'])
-        self.assertEqual(result['figures']['Slowest leader-election write (election), ms'], 3000)
-        run['renewal'][8 * 12 - 2].update(seconds=1.1)
+        self.assertEqual(result['figures']['Slowest leader-election write (restart), ms'], 900)
+        run['renewal'][2 * 12 - 2].update(seconds=1.1)
         self.assertIn('waited too long', largest.summary(run)['failure'])
 
     def test_every_member_is_held_to_the_promise(self):
