@@ -1,5 +1,5 @@
-"""Usage: tools/dev mutants draw SEED [--count N] [--commit COMMIT] [--tests NAME...]
-       tools/dev mutants retest [--tests NAME...] [--filter TEXT]
+"""Usage: tools/dev mutants draw SEED [--area AREA] [--count N] [--commit COMMIT] [--tests NAME...]
+       tools/dev mutants retest [--area AREA] [--tests NAME...] [--filter TEXT]
        tools/dev mutants list
 
 Measures the tests with generated mutants. docs/dev/tests.md#generated-mutants explains the method.
@@ -23,6 +23,7 @@ from tests.harness.process import ROOT
 from tests.harness.steps import exit_on_sigterm
 
 from . import record, sites, tree
+from .areas import AREAS
 from .search import BrokenCase, Search
 
 WORK = ROOT / 'build/mutants'
@@ -95,10 +96,10 @@ class Campaign:
 def draw(options):
     """Draws mutants and runs the tests. Returns the Campaign and the entry for draws.json."""
     commit = run_or_exit('git', 'rev-parse', options.commit, cwd=ROOT).strip()
-    files = tree.files_of_commit(commit)
-    possible = sites.all_mutants(files)
+    files, area = tree.files_of_commit(commit), AREAS[options.area]
+    possible = sites.all_mutants(files, area)
     built = sites.shuffled(possible, options.seed)[: int(options.count * (1 + SPARE_SHARE)) + 5]
-    copy = tree.Tree(WORK / 'draw', files, built)
+    copy = tree.Tree(WORK / 'tree', files, built, area.libraries.values())
     impossible = prepare('building the mutants', copy.numbers_that_do_not_compile)
     numbers = [number for number in range(len(built)) if number not in impossible][: options.count]
     if len(numbers) < options.count:
@@ -114,12 +115,13 @@ def draw(options):
     options.tests = [name for name in options.tests if name not in complete]
     campaign = Campaign({number: key for number, key in keys.items() if key in states}, journal)
     campaign.run(copy, options)
-    directories = [os.path.dirname(built[number].path) for number in numbers]
+    directories = [area.directory_of(built[number].path) for number in numbers]
     return campaign, {
+        'area': options.area,
         'commit': commit,
         'date': datetime.date.today().isoformat(),
         'possible': len(possible),
-        'drawn': {directory: directories.count(directory) for directory in sites.DIRECTORIES},
+        'drawn': {directory: directories.count(directory) for directory in area.libraries},
         'tests': earlier['tests'] | campaign.tests(),
         'survivors': {key: states[key] for key in sorted(states) if key not in campaign.caught},
     }
@@ -130,15 +132,15 @@ def retest(options):
     states = {
         key: state for entry in record.load().values() for key, state in entry['survivors'].items()
     }
-    files = tree.files_of_working_tree()
+    files, area = tree.files_of_working_tree(), AREAS[options.area]
     # All survivors are built, so that the libraries stay the same when one of them is settled.
-    built = [mutant for mutant in sites.all_mutants(files) if mutant.key in states]
+    built = [mutant for mutant in sites.all_mutants(files, area) if mutant.key in states]
     settled = {key for key in states if states[key].startswith('caught by')} | {*record.harmless()}
     journal = WORK / 'retest.jsonl'
     journal.unlink(missing_ok=True)
     keys = {number: one.key for number, one in enumerate(built) if one.key not in settled}
     campaign = Campaign(keys, journal)
-    campaign.run(tree.Tree(WORK / 'retest', files, built), options)
+    campaign.run(tree.Tree(WORK / 'tree', files, built, area.libraries.values()), options)
     return campaign
 
 
@@ -151,14 +153,17 @@ def parse_options():
     add = parser.add_argument
     add('command', choices=('draw', 'retest', 'list'))
     add('seed', nargs='?', help='the seed of the draw')
+    add('--area', choices=AREAS, default='core', help='the code to change (default: core)')
     add('--count', type=int, default=100, help='the number of mutants (default: 100)')
     add('--commit', default='HEAD', help='the commit to measure (default: HEAD)')
-    add('--tests', nargs='*', default=tree.TESTS, metavar='NAME', help='run only these ctest tests')
+    add('--tests', nargs='*', metavar='NAME', help="run only these of the area's tests")
     add('--filter', default='', metavar='TEXT', help='run only the cases with this in their names')
     add('--jobs', type=int, default=os.cpu_count(), help='the number of cases that run at once')
     options = parser.parse_args()
     if (options.command == 'draw') != (options.seed is not None):
         parser.error('`draw` needs a seed, and the other commands take none')
+    if options.tests is None:
+        options.tests = AREAS[options.area].tests
     return options
 
 
@@ -178,9 +183,12 @@ def main():
                 entry['survivors'][key] = f'caught by {campaign.caught[key]}'
     else:
         draws = record.load()
-    existing = {mutant.key: mutant for mutant in sites.all_mutants(tree.files_of_working_tree())}
+    files = tree.files_of_working_tree()
+    existing = {one.key: one for area in AREAS.values() for one in sites.all_mutants(files, area)}
     record.save(draws, existing)
-    print(record.table(draws))
+    for area in AREAS:
+        if of_area := {seed: entry for seed, entry in draws.items() if entry['area'] == area}:
+            print(record.table(of_area), end='\n\n')
     for seed, entry in draws.items():
         for key, state in entry['survivors'].items():
             if state == 'open':

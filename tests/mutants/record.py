@@ -80,7 +80,7 @@ def _tests(seed, draw):
 
 
 def table(draws):
-    """Returns the counts of each draw as Markdown, and names the tests that counted."""
+    """Returns the counts of draws of one area as Markdown, and names the tests that counted."""
     columns = [_column(draw) for draw in draws.values()]
     rows = [['', *(f'Seed {seed}' for seed in draws)], ['---'] * (len(draws) + 1)]
     rows += [[title, *(str(column[title]) for column in columns)] for title in columns[0]]

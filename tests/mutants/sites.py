@@ -11,8 +11,6 @@ import re
 import tree_sitter
 import tree_sitter_cpp
 
-DIRECTORIES = ('src/raft', 'src/store/wal', 'src/store/mvcc', 'src/member/repair')
-
 # For each operator: its replacement, and the function of switch.h that chooses between the two.
 OPERATORS = {
     '<': ('<=', 'Less'),
@@ -168,10 +166,9 @@ def mutants_of(path, source):
     return mutants
 
 
-def all_mutants(files):
-    """Returns the mutants of the .cc files in DIRECTORIES. `files` maps paths to their bytes."""
-    paths = [path for path in files if path.endswith('.cc')]
-    paths = [path for path in paths if path.rpartition('/')[0] in DIRECTORIES]
+def all_mutants(files, area):
+    """Returns the mutants of the .cc files in an Area. `files` maps paths to their bytes."""
+    paths = [path for path in files if path.endswith('.cc') and area.directory_of(path)]
     return [mutant for path in sorted(paths) for mutant in mutants_of(path, files[path])]
 
 

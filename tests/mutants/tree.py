@@ -11,44 +11,17 @@ import subprocess
 import sys
 import tarfile
 
+from tests.harness import golang
 from tests.harness.prepare import run_or_exit
 from tests.harness.process import ROOT
+from tests.stories.__main__ import QUICK as QUICK_STORIES
 
 from . import sites
+from .areas import FAST_TESTS
 from .search import Case
 
-# Most cases of these tests take milliseconds, so they get a short time limit.
-FAST_TESTS = ('raft_test', 'raft_golden_test', 'wal_test', 'mvcc_test', 'repair_test')
-# The names of the ctest tests that count, roughly by the CPU time that they need for one catch.
-TESTS = (
-    *FAST_TESTS,
-    'server_parts_test',
-    'wal_test_slow',
-    'mvcc_test_slow',
-    'server_member_test',
-    'server_boot_test',
-    'watch_test',
-    'wire_property_test',
-    'snapshot_property_test',
-    'raft_property_test',
-    'mvcc_property_test',
-    'rpc_integration_test',
-    'sim_cluster_test',
-    'sim_recovery_of_3',
-    'sim_recovery_of_2',
-    'sim_recovery_of_5',
-    'operator_usage',
-    'operator_history',
-    'operator_large_requests',
-    'disk_split',
-    'disk_faults',
-    'operator_quorum_loss',
-    'disk_read_errors',
-    'sim_swarm',
-    'sim_progress',
-)
 # What the Python tests need besides the programs.
-HELPERS = ('damage_store', 'load', 'read_faults')
+HELPERS = ('damage_store', 'load', 'read_faults', 'shifted_clock')
 
 # The arguments are a module, and those of its test, which it may read when it is imported.
 LIST_PYTHON_TESTS = """
@@ -78,9 +51,12 @@ def files_of_working_tree():
 
 
 class Tree:
-    """A copy of the source in `directory`. A mutant's number is its position in `mutants`."""
+    """A copy of the source in `directory`. A mutant's number is its position in `mutants`.
 
-    def __init__(self, directory, files, mutants):
+    `library_directories` hold the libraries that contain the mutants.
+    """
+
+    def __init__(self, directory, files, mutants, library_directories):
         self.directory = directory
         self.build = directory / 'build/release'
         files = files | {'src/mutant_switch.h': (ROOT / 'tests/mutants/switch.h').read_bytes()}
@@ -88,8 +64,8 @@ class Tree:
             numbers = {one: number for number, one in enumerate(mutants) if one.path == path}
             switched = sites.with_switches(files[path], numbers)
             files[path] = b'#include "mutant_switch.h"\n' + switched
-        self.libraries = [f'ms_{pathlib.Path(path).name}' for path in sites.DIRECTORIES]
-        for path, library in zip(sites.DIRECTORIES, self.libraries, strict=True):
+        self.libraries = {path: f'ms_{pathlib.Path(path).name}' for path in library_directories}
+        for path, library in self.libraries.items():
             no_warnings = f'target_compile_options({library} PRIVATE -w)\n'
             files[f'{path}/CMakeLists.txt'] += no_warnings.encode()
         for path, content in files.items():
@@ -109,13 +85,16 @@ class Tree:
 
     def numbers_that_do_not_compile(self):
         """Builds the mutated libraries, and returns the numbers of the impossible mutants."""
-        self._make(*self.libraries)
-        archives = [self.build / path for path in sites.DIRECTORIES]
+        self._make(*self.libraries.values())
+        archives = [self.build / path for path in self.libraries]
         symbols = run_or_exit('nm', '-C', *(next(path.glob('*.a')) for path in archives))
         return {int(number) for number in re.findall(r'DoesNotCompile<(\d+)>', symbols)}
 
     def cases(self, name):
-        """Builds the ctest test `name`, and returns its parts that can run alone."""
+        """Builds the test `name` of an Area, and returns its parts that can run alone."""
+        if name.startswith('interop_'):
+            self._make('programs', *HELPERS)
+            return {'interop_shadow': self._shadow_tests, 'interop_stories': self._stories}[name]()
         if f': {name}\n' not in run_or_exit('ctest', '--show-only', cwd=self.build):
             print(f'   this commit has no test {name}')
             return []
@@ -156,6 +135,30 @@ class Tree:
         command = [self.build / 'bin/mainstay_sim', *flags, '--seeds', '1', '--seed']
         seeds = range(first, first + count)
         return [Case(f'{name} seed {seed}', [*command, str(seed)], directory) for seed in seeds]
+
+    def _shadow_tests(self):
+        module, binaries = 'tests.interop.shadow.__main__', self.build / 'bin'
+        python = 'env', f'MAINSTAY_ETCD={golang.build_etcd() / "etcd"}', sys.executable
+        listing = run_or_exit(*python, '-c', LIST_PYTHON_TESTS, module, cwd=self.directory)
+        command = [*python, '-m', module, binaries, '-k']
+        return [
+            Case(f'interop_shadow {test}', [*command, f'*.{test}'], self.directory)
+            for test in listing.split()
+        ]
+
+    def _stories(self):
+        binaries = self.build / 'bin'
+        command = [sys.executable, '-m', 'tests.stories', '--stories=1', '--bin', binaries]
+        command += ['--clock', binaries / 'libshifted_clock.so']
+        command += ['--etcd', golang.build_etcd() / 'etcd']
+        return [
+            Case(
+                f'interop_stories {seed}',
+                [*command, f'--seed={seed}', f'--plot={plot}'],
+                self.directory,
+            )
+            for seed, plot in QUICK_STORIES.items()
+        ]
 
     def _python_tests(self, name):
         command, directory, _ = self._registered(name)
