@@ -13,7 +13,7 @@ mainstay_library(ctl
        inspect/entry_list.cc inspect/history_text.cc inspect/undo_advice.cc inspect/top_view.cc
        kv/concurrency_commands.cc kv/decoded_output.cc kv/distributed_lock.cc kv/kv_commands.cc kv/kv_requests.cc
        kv/lease_commands.cc kv/mirror_command.cc kv/txn_language.cc kv/watch_command.cc
-       recovery/backup_commands.cc recovery/backup_output.cc recovery/recover_command.cc
+       recovery/archive_end.cc recovery/backup_commands.cc recovery/backup_output.cc recovery/recover_command.cc
        recovery/snapshot_commands.cc recovery/survivors.cc
        past/backup_source.cc past/past_flags.cc past/remote_cluster.cc
        past/api_server_settings.cc past/copy_user.cc past/past_command.cc past/past_state.cc

@@ -18,6 +18,7 @@
 #include "absl/cleanup/cleanup.h"
 
 #include "backup/restore/replay.h"
+#include "base/common/crc32c.h"
 #include "base/common/log.h"
 #include "base/env/file_system.h"
 #include "member/datadir/data_dir.h"
@@ -42,6 +43,7 @@ struct StoreAndLog {
   bool log_incomplete = false;
   bool is_cut_short = false;  // True for a live copy that lacks the end of its WAL.
   raft::PlaceState places{};
+  std::string wal_dir{};
 };
 
 std::string EtcdDatabaseIn(const std::string& member_dir) {
@@ -251,8 +253,27 @@ Status WithStoppedMember(const MemberDirectory& member,
   MS_ASSIGN_OR_RETURN(StoreAndLog read, member.of_etcd
                                             ? ReadEtcdMember(member.path, wal_dir, work_dir)
                                             : ReadMainstayMember(member.path, wal_dir, work_dir));
+  read.wal_dir = wal_dir;
   MS_RETURN_IF_ERROR(use(std::move(read)));
   return files.RemoveTree(work_dir);
+}
+
+// Returns the last request that the member's store has applied, or nullopt if the WAL lacks it.
+StatusOr<std::optional<member::RequestMark>> LastStoredRequest(const StoreAndLog& read) {
+  MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, read.store->LastEntry());
+  if (!last) {
+    return std::nullopt;
+  }
+  MS_ASSIGN_OR_RETURN(const wal::Salvaged log, wal::Salvage(PosixFileSystem(), read.wal_dir,
+                                                            Index(last->index.value() - 1), {}));
+  std::optional<member::RequestMark> mark;
+  MS_RETURN_IF_ERROR(log.ForEachEntry([&](const raft::Entry& entry) {
+    if (entry.index == last->index && Crc32c(entry.data.view()) == last->crc) {
+      mark = member::MarkOf(entry);
+    }
+    return absl::OkStatus();
+  }));
+  return mark;
 }
 
 }  // namespace
@@ -288,6 +309,8 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
   StoppedMemberState state;
   const auto inspect = [&state](StoreAndLog read) -> Status {
     const wal::Contents& log = read.log;
+    MS_ASSIGN_OR_RETURN(std::optional<member::RequestMark> committed, LastStoredRequest(read));
+    std::optional<LoggedRequest> later;
     MS_ASSIGN_OR_RETURN(const auto replay,
                         backup::Replay::Open(backup::SystemEnvironment(), std::move(read.store)));
     state = {.member = log.metadata.member.value(),
@@ -303,11 +326,23 @@ StatusOr<StoppedMemberState> InspectStoppedMember(const MemberDirectory& member,
       if (entry.index.value() == state.commit_index) {
         state.members = *replay->members();
       }
+      if (const auto mark = member::MarkOf(entry);
+          mark && mark->index > Index(state.commit_index)) {
+        later = {*mark, entry.term};
+      } else if (mark) {
+        committed = mark;
+      }
       return absl::OkStatus();
     };
     MS_RETURN_IF_ERROR(log.ForEachEntry(apply));
     state.last_index = replay->applied().value();
     state.revision = replay->revision();
+    if (committed) {
+      state.last_requests.push_back({*committed});
+    }
+    if (later) {
+      state.last_requests.push_back(*later);
+    }
     return absl::OkStatus();
   };
   MS_RETURN_IF_ERROR(WithStoppedMember(member, wal_dir, work_dir, inspect));

@@ -13,8 +13,10 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/common/status.h"
+#include "member/datadir/request_mark.h"
 #include "member/datadir/restore.h"
 #include "raft/places.h"
 #include "store/membership/cluster.h"
@@ -53,6 +55,13 @@ inline constexpr uint64_t kRecoveryRevisionBump = 1'000'000'000;
 // becomes the parent, by which its former peers recognize the restored cluster.
 Status RestoreFrom(const std::string& source, member::RestoreOptions options);
 
+// A request in a member's Raft log.
+struct LoggedRequest {
+  member::RequestMark mark{};
+  // Set if the request is not known to be committed. An entry of another term may then replace it.
+  std::optional<Term> term{};
+};
+
 // Who a stopped member is, and how far its Raft log reaches.
 struct StoppedMemberState {
   uint64_t member = 0, cluster = 0;
@@ -62,6 +71,8 @@ struct StoppedMemberState {
   membership::View members{};
   bool log_incomplete = false;  // True if the member knows that it has lost entries.
   raft::PlaceState places{};
+  // The last committed request and the last later one, as far as the WAL has them.
+  std::vector<LoggedRequest> last_requests{};
 };
 // Returns the state of the member. It uses the new directory `work_dir` for temporary files.
 // `wal_dir` and the errors are as for SnapshotStoppedMember().

@@ -301,6 +301,7 @@ bool Applier::ApplyRequest(ApplyItem& item) {
   if (expansion_.waiting()) {
     return false;
   }
+  last_request_ = decoded ? MarkOf(index, entry.header) : RequestMark();
   // Record who wrote the new revision. A request that changed no key has no revision of its own.
   if (p_.state.store.revision() != revision_before) {
     if (const std::optional<mvcc::WriteOrigin> origin = OriginOfWrite(entry)) {
@@ -497,6 +498,7 @@ void Applier::PublishProgress() {
   // The raft thread holds writes back until the applied index advances.
   c_.shared.raft.Wake();
   metrics_.applied_total.Set(static_cast<double>(last_.index.value()));
+  metrics_.ShowLastRequest(last_request_);
   metrics_.keys.Set(static_cast<double>(p_.state.store.key_count()));
 }
 

@@ -82,6 +82,7 @@ class Applier : public Task {
     StateMachine state;
     watch::Hub& hub;
     raft::EntryId applied;       // The last applied entry, as recorded in the store at startup.
+    RequestMark last_request;    // The last request up to `applied`, if it is known.
     raft::ConfState conf_state;  // The Raft configuration as of `applied`.
     SpaceState& space;
   };
@@ -208,6 +209,7 @@ class Applier : public Task {
   ExpansionGuard expansion_{c_, p_.stores, p_.state.store};
   // The last entry applied. Its changes may still be in `batch_` and not yet in the backend.
   raft::EntryId last_;
+  RequestMark last_request_ = p_.last_request;
   raft::EntryId written_;  // The last entry written to the backend.
   StateHash hash_;  // The running checksum of all changes up to and including the entry `last_`.
   // Committed entries that arrived while the store was damaged or diverged. They are applied once

@@ -178,6 +178,7 @@ void Applier::Install(PreparedStore& prepared) {
   }
   MS_FAILPOINT(applyAfterOpenSnapshot);
   last_ = written_ = meta.id();
+  last_request_ = {};
   conf_state_ = meta.conf_state;
   conf_state_changed_ = false;
   // The new store may have a compaction to finish, and that of the old store is void.

@@ -16,6 +16,12 @@ size_t ApplyMetrics::KindSlot(uint32_t kind) {
 ApplyMetrics::ApplyMetrics(MetricRegistry& r)
     : applied_total(r.AddGauge("etcd_server_proposals_applied_total",
                                "The total number of consensus proposals applied.")),
+      last_request_index(r.AddGauge("mainstay_last_request_index",
+                                    "The Raft index of the last request that this member has "
+                                    "applied, or 0 if it is unknown.")),
+      last_request_tag(r.AddGauge(
+          "mainstay_last_request_tag",
+          "A number that tells that request from others at the same index, as after a revert.")),
       is_learner(r.AddGauge("etcd_server_is_learner",
                             "Whether or not this member is a learner. 1 if is, 0 otherwise.")),
       slow_applies(r.AddCounter(

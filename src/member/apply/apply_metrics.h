@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "base/common/metrics.h"
+#include "member/datadir/request_mark.h"
 #include "member/request/request_kinds.h"
 #include "member/request/slow_line_limit.h"
 #include "store/membership/cluster.h"
@@ -31,7 +32,15 @@ class ApplyMetrics {
   // Updates the gauges that mirror the membership: the cluster version and the known peers.
   void ShowCluster(std::shared_ptr<const membership::View> view, MemberId self);
 
+  // Shows the last applied request, by which `recover-quorum` compares this member with the backups.
+  void ShowLastRequest(RequestMark mark) const {
+    last_request_index.Set(static_cast<double>(mark.index.value()));
+    last_request_tag.Set(static_cast<double>(mark.tag));
+  }
+
   Gauge& applied_total;
+  Gauge& last_request_index;
+  Gauge& last_request_tag;
   Gauge& is_learner;
   Counter& slow_applies;
   SlowLineLimit slow_lines;

@@ -115,8 +115,8 @@ Index LastCompactionEntry(const std::vector<raft::Entry>& entries) {
 // Checks that the store and the WAL belong together. The store records the checksum of its last
 // applied entry, and the WAL's copy of that entry must have the same checksum. Comparing only the
 // index and term would not be enough. If a data directory is copied and both copies are run, they
-// can log different requests at the same index and term.
-Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& out) {
+// can log different requests at the same index and term. Sets `out.last_request` to that entry.
+Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, BootResult& out) {
   MS_ASSIGN_OR_RETURN(const std::optional<backend::EntryChecksum> last, out.backend->LastEntry());
   // The checksum may be absent, and the empty log that stands in for a damaged WAL cannot be read.
   if (!last || !out.log_fault.ok()) {
@@ -125,7 +125,11 @@ Status CheckStoreWasAppliedFromLog(const RecoveredLog& log, const BootResult& ou
   // Read the WAL's copy of the store's last applied entry, and compare the checksums. The WAL may
   // rightly have dropped that entry, so a failed read proves nothing.
   const auto entries = log.log->Read(last->index, last->index.Next(), 0);
-  if (!entries.ok() || Crc32c(entries->front().data.view()) == last->crc) {
+  if (!entries.ok()) {
+    return absl::OkStatus();
+  }
+  if (Crc32c(entries->front().data.view()) == last->crc) {
+    out.last_request = MarkOf(entries->front()).value_or(RequestMark());
     return absl::OkStatus();
   }
   return DataLoss(fmt::format(

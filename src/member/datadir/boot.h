@@ -24,6 +24,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/durable_log.h"
 #include "member/datadir/lineage_file.h"
+#include "member/datadir/request_mark.h"
 #include "member/request/alarms.h"
 #include "member/state/options.h"
 #include "raft/output.h"
@@ -52,7 +53,8 @@ struct BootResult {
   // one directory (raft/places.cc).
   raft::DirectoryId directory = 0;
   StoredLineage lineage;
-  raft::EntryId applied;  // The last entry that the store has applied.
+  raft::EntryId applied;     // The last entry that the store has applied.
+  RequestMark last_request;  // The last request up to `applied`, if the WAL still has it.
   // Why the store on disk is unusable, or OK if the store is fine. With an unusable store,
   // `backend`, `store` and the other state are empty placeholders until a peer sends a copy of its
   // store. The placeholders count as applied up to the oldest usable entry of the WAL.

@@ -143,6 +143,7 @@ Components::Components(Options settings, Environment environment, BootResult rec
                          logins, authorizer, boot.self, options.quota_bytes()},
                .hub = hub,
                .applied = boot.applied,
+               .last_request = boot.last_request,
                .conf_state = boot.initial.conf_state,
                .space = space}),
       housekeeper(context, *this, proposer, *boot.lessor, *boot.store, leader_calls, lineage_guard),

@@ -255,10 +255,13 @@ class QuorumLossTest(FastTestCase):
         behind.stop()
         self.assert_refused('already recovered', [other], other.dir, '--from', target)
 
-    def test_writes_that_a_revert_has_discarded_are_not_taken_for_the_newest(self):
+    def reverted_cluster(self, makes_backups):
+        """Returns a cluster of two that has archived writes, was reverted to before them, and has
+        taken a new write.
+        """
         cluster = self.enterContext(BackupCluster(2))
         cluster.save(cluster.start()[0], {'k': 'common'})
-        first, second = members = cluster.members
+        first, _ = members = cluster.members
 
         def restart_after(action):
             for member in members:
@@ -271,8 +274,45 @@ class QuorumLossTest(FastTestCase):
         for key in WRITES:
             first.put({key: 'discarded'})
         cluster.wait_until_archived(first)
+        if not makes_backups:
+            cluster.flags = []
         restart_after(lambda own, copy: (shutil.rmtree(own), copy.rename(own)))
         first.put({'k': 'new'})
+        return cluster
+
+    def test_a_revert_is_noticed_before_the_cluster_has_written_to_the_target(self):
+        cluster = self.reverted_cluster(makes_backups=False)
+        first, second = cluster.members
+        backups = '--from', cluster.target
+        second.kill()
+        self.assert_refused('of another history', [first], *backups)
+        first.stop()
+        self.assert_refused('of another history', [first], first.dir, *backups)
+        first.launch()
+        self.assert_refused('of another history', [first], *backups)
+        self.follow(self.plan([first], *backups, NO_BACKUPS), first)
+        self.assertEqual(first.contents(), {'k': 'new'})
+
+    def test_an_archive_is_proved_to_continue_a_survivor(self):
+        cluster = self.enterContext(BackupCluster(3))
+        leader, other, behind = cluster.start()
+        cluster.save(leader, {'k': 'common'})
+        leader.put({'k': 'archived'})
+        behind.contents()
+        behind.stop()
+        leader.put(WRITES)
+        cluster.wait_until_archived(leader)
+        leader.kill()
+        other.kill()
+        stopped = self.plan([behind], behind.dir, '--from', cluster.target)
+        behind.launch()
+        for plan in stopped, self.plan([behind], '--from', cluster.target):
+            self.assertIn('Newest:  the backup archive', plan)
+            self.assertNotIn('could not be compared', plan)
+
+    def test_writes_that_a_revert_has_discarded_are_not_taken_for_the_newest(self):
+        cluster = self.reverted_cluster(makes_backups=True)
+        first, second = cluster.members
         wait_until(lambda: len(cluster.lineages()) == 2, cluster.logs)
         second.kill()
         self.assert_refused('diverged copies', [first], '--from', cluster.target)

@@ -4,118 +4,18 @@
 
 #include <algorithm>
 
-#include "backup/restore/succession.h"
-#include "base/common/coding.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
 #include "client/probe.h"
 #include "cmd/ctl/admin_output.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/recovery/archive_end.h"
 #include "cmd/ctl/recovery/survivors.h"
 #include "cmd/utl/snapshot_source.h"
 #include "cmd/utl/stopped_member.h"
-#include "store/snapshot/bolt_reader.h"
 
 namespace mainstay::cmd {
 namespace {
-
-// The end of the survivors' lineage on the backup target.
-struct ArchiveEnd {
-  std::string url;
-  uint64_t lineage = 0, index = 0;
-  int64_t revision = 0, highest_revision = 0;
-  WallTime last_written{0};
-  std::string doubt{};     // See backup::Rebuilt.
-  bool is_newest = false;  // True if it has committed entries that the newest survivor lacks.
-};
-
-// Returns the term of the last entry that the snapshot file contains.
-StatusOr<uint64_t> TermOfSnapshot(const std::string& path) {
-  MS_ASSIGN_OR_RETURN(const auto file, PosixFileSystem().Open(path, OpenMode::kRead));
-  MS_ASSIGN_OR_RETURN(snapshot::BoltReader reader, snapshot::BoltReader::Open(*file));
-  StatusOr<uint64_t> term = DataLoss("the backup records no Raft term");
-  const auto find = [&term](std::string_view bucket, std::string_view key, std::string_view value) {
-    if (bucket == "meta" && key == "term" && value.size() == sizeof(uint64_t)) {
-      term = LoadBE64(value.data());
-    }
-    return absl::OkStatus();
-  };
-  MS_RETURN_IF_ERROR(reader.Walk([](std::string_view) { return absl::OkStatus(); }, find, "key"));
-  return term;
-}
-
-// Returns FailedPrecondition if several directories on the target have the lineage ID `id`. They
-// have other entries under the same indexes, so a discarded one could seem ahead of the survivors.
-Status CheckHasNoCopies(const backup::Catalog& catalog, uint64_t id) {
-  std::vector<std::string> copies;
-  for (const backup::StoredLineage& stored : catalog) {
-    if (stored.lineage_id() == id) {
-      copies.push_back(backup::DescribeLineage(stored));
-    }
-  }
-  return copies.size() <= 1
-             ? absl::OkStatus()
-             : FailedPrecondition(
-                   "diverged copies of this cluster share the target. Choose the one that the "
-                   "survivors wrote with --lineage. After a revert, that is the diverged copy:\n "
-                   " " +
-                   Join(copies, "\n  "));
-}
-
-// Reads the end of the archive. If it is ahead of the survivors, also proves that it can be
-// restored.
-StatusOr<ArchiveEnd> ReadArchiveEnd(const FlagSet& flags,
-                                    const Survivors& survivors,
-                                    const std::string& scratch) {
-  MS_ASSIGN_OR_RETURN(const std::string url, FindBackupUrl(flags));
-  MS_ASSIGN_OR_RETURN(const OpenedBackups backups, OpenBackups(flags, url));
-  MS_ASSIGN_OR_RETURN(backup::LineageFilter filter, ReadLineageFilter(flags));
-  MemberIdentity own{.place = "the survivors"};
-  for (const Survivor& survivor : survivors.found) {
-    own.cluster = std::max(own.cluster, survivor.identity.cluster);
-    own.lineage = std::max(own.lineage, survivor.identity.lineage);
-  }
-  if (!filter.lineage && own.lineage != 0) {
-    MS_RETURN_IF_ERROR(CheckHasNoCopies(backups.catalog, own.lineage));
-    filter.lineage = own.lineage;
-  } else if (!filter.cluster && own.cluster != 0) {
-    filter.cluster = ClusterId(own.cluster);
-  }
-  const backup::Moment latest{.confirmed = true};
-  MS_ASSIGN_OR_RETURN(const backup::LineageChoice choice,
-                      backup::ChooseLineage(backups.catalog, filter, latest));
-  const backup::StoredLineage& stored = *choice.lineage;
-  MS_RETURN_IF_ERROR(stored.error);
-  MS_RETURN_IF_ERROR(CheckSameLineage(
-      {own, {"the backup target", 0, stored.dir.cluster.value(), stored.lineage_id()}}));
-  if (const auto* const successor = backup::Succession(backups.catalog).SuccessorOf(stored);
-      successor != nullptr && !flags.Changed("lineage")) {
-    return FailedPrecondition(
-        fmt::format("the cluster was already recovered, as lineage {}. To give that lineage up, "
-                    "add --lineage {}",
-                    backup::LineageName(successor->id), backup::LineageName(stored.id)));
-  }
-  ArchiveEnd end{url,
-                 stored.id,
-                 stored.end.index,
-                 stored.highest_revision,
-                 stored.highest_revision,
-                 stored.last_seen};
-  if (end.index > survivors.CommitIndex()) {
-    MS_ASSIGN_OR_RETURN(const RebuiltState rebuilt,
-                        RebuildChosen(backups, choice, latest, scratch + "/archive.db"));
-    end.index = rebuilt.index;
-    end.revision = rebuilt.revision;
-    const auto gap =
-        std::ranges::find(rebuilt.doubts, backup::Doubt::Kind::kGap, &backup::Doubt::kind);
-    end.doubt = gap != rebuilt.doubts.end() ? gap->text : "";
-    // By Raft's election rule, a log that does not end before a committed entry contains it.
-    MS_ASSIGN_OR_RETURN(const uint64_t term, TermOfSnapshot(scratch + "/archive.db"));
-    end.is_newest = end.index > survivors.CommitIndex() &&
-                    survivors.Newest().last_entry < std::pair(term, end.index);
-  }
-  return end;
-}
 
 // Chooses the data from which the cluster continues, and describes the choice and the steps.
 class RecoveryPlan {
@@ -211,6 +111,11 @@ class RecoveryPlan {
       Say("Warning: ", "No backups were compared. If the cluster has any, give --from.");
     } else if (!archive_->doubt.empty()) {
       Say("Warning: ", "The archive may lack later writes, because " + archive_->doubt + ".");
+    }
+    if (from_archive_ && !archive_->continues_survivor) {
+      Say("Warning: ", "The archive could not be compared with the last request of " + name_ +
+                           ". If the hosts were reverted, it holds the discarded writes, and "
+                           "--without-backups keeps those since the revert.");
     }
     for (const Survivor& one : survivors_.found) {
       const std::string name = survivors_.Name(one.identity.member);
@@ -357,8 +262,8 @@ Status PlanRecovery(const Invocation& in, const Session& session, const std::str
     if (!end.ok()) {
       return Annotate(absl::StatusCode::kFailedPrecondition, end.status(),
                       "cannot compare the backups: ",
-                      "\nThey may be newer than the survivors. If there are none, or to ignore "
-                      "them, add --without-backups.");
+                      "\nThey may be newer than the survivors. If there are none, or to continue "
+                      "from the survivors, add --without-backups.");
     }
     archive = *end;
   }

@@ -7,7 +7,6 @@
 
 #include "base/common/coding.h"
 #include "base/common/text.h"
-#include "cmd/utl/stopped_member.h"
 
 namespace mainstay::cmd {
 namespace {
@@ -72,6 +71,9 @@ Survivor RunningSurvivor(const EndpointFacts& facts, bool runs_etcd) {
       .connected = page.Ids("etcd_network_active_peers", "Remote")};
   if (const std::optional<uint64_t> last = page.Value("mainstay_raft_last_entry_index")) {
     out.last_entry.emplace(value("mainstay_raft_last_entry_term"), *last);
+  }
+  if (const uint64_t index = value("mainstay_last_request_index"); index != 0) {
+    out.last_requests.push_back({{Index(index), value("mainstay_last_request_tag")}});
   }
   for (const pb::Member& member : facts.members.members()) {
     out.members[MemberId(member.id())] = {MemberId(member.id()),
@@ -144,6 +146,7 @@ Status Survivors::AddDirectory(const std::string& data_dir,
                    .places = state.places,
                    .commit_index = state.commit_index,
                    .last_entry = std::pair(state.last_term, state.last_index),
+                   .last_requests = state.last_requests,
                    .revision = state.revision,
                    .members = state.members.members});
   return absl::OkStatus();

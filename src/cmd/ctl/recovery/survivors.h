@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "cmd/ctl/health/endpoint_identity.h"
+#include "cmd/utl/stopped_member.h"
 #include "raft/places.h"
 #include "store/membership/member.h"
 
@@ -33,6 +34,8 @@ struct Survivor {
   // The term and the index of the last entry in the Raft log. The entries after `commit_index` may
   // have been acknowledged too. A running etcd does not report this.
   std::optional<std::pair<uint64_t, uint64_t>> last_entry{};
+  // See StoppedMemberState. A running member reports only the last one that it has applied.
+  std::vector<LoggedRequest> last_requests{};
   int64_t revision = 0;
   // The cluster as this member knows it. If the list needs a login, only the IDs are set.
   std::map<MemberId, membership::Member> members{};
