@@ -1,7 +1,7 @@
 # The top-level build file of Mainstay. docs/dev/source-layout.md describes the libraries and
 # the dependencies that are allowed between them. tools/dev check_layers enforces those rules.
 cmake_minimum_required(VERSION 4.4)
-project(mainstay VERSION 0.5.0 LANGUAGES C CXX)
+project(mainstay VERSION 0.6.0 LANGUAGES C CXX)
 
 # The arm64 packages are built with Debian's cross compiler, which is older. See docs/dev/build.md.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 16 AND NOT CMAKE_CROSSCOMPILING)

@@ -1,7 +1,7 @@
 # A cluster of three members with mutual TLS for both client and peer traffic.
 # Create the certificates and the file .env first, as docs/packages.md describes.
 x-member: &member
-  image: localhost/mainstay/etcd:3.7.4-mainstay.0.5.0
+  image: localhost/mainstay/etcd:3.7.4-mainstay.0.6.0
   user: ${MAINSTAY_USER:?set it to the owner of the certificates}
   read_only: true
   cap_drop: [ALL]

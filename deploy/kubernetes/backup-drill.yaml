@@ -19,7 +19,7 @@ spec:
           securityContext: {runAsNonRoot: true, runAsUser: 65534, fsGroup: 65534}
           containers:
           - name: drill
-            image: localhost/mainstay/etcd:3.7.4-mainstay.0.5.0
+            image: localhost/mainstay/etcd:3.7.4-mainstay.0.6.0
             command:
             - mainstayutl
             - drill

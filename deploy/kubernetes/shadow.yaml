@@ -19,7 +19,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
   - name: shadow
-    image: localhost/mainstay/etcd:3.7.4-mainstay.0.5.0
+    image: localhost/mainstay/etcd:3.7.4-mainstay.0.6.0
     command:
     - mainstay
     - --shadow=https://127.0.0.1:2379
