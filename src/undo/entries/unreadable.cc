@@ -34,6 +34,26 @@ bool WasWrittenByRelease(std::span<const ObjectWrite> writes,
   });
 }
 
+// Returns true if Helm cannot have made the update of the Secret `unreadable`. It applies a release
+// kind after kind, and the Secrets come early. Without this rule, an undo would revert a Secret that
+// someone has renewed while Helm was waiting for a rollout.
+bool IsOutOfHelmsOrder(std::span<const ObjectWrite> writes,
+                       const WriteGroup& group,
+                       const ObjectWrite& unreadable) {
+  // Helm's InstallOrder, up to the Secrets.
+  constexpr std::string_view kEarlyResources[] = {
+      "priorityclasses", "namespaces",           "networkpolicies", "resourcequotas",
+      "limitranges",     "poddisruptionbudgets", "serviceaccounts", "secrets"};
+  const auto ends_the_secrets = [&](size_t position) {
+    const ObjectWrite& write = writes[position];
+    return write.revision < unreadable.revision && write.is_by_helm && !write.is_hook &&
+           !write.is_record && std::ranges::count(kEarlyResources, write.resource) == 0;
+  };
+  return unreadable.resource == "secrets" && unreadable.kind == ObjectWrite::Kind::kUpdate &&
+         (unreadable.revision < writes[group.actions.front()].revision ||
+          std::ranges::any_of(group.actions, ends_the_secrets));
+}
+
 bool IsLinked(std::span<const ObjectWrite> writes,
               const WriteGroup& group,
               const ObjectWrite& unreadable,
@@ -42,6 +62,12 @@ bool IsLinked(std::span<const ObjectWrite> writes,
   const bool is_helm = writes[group.actions.front()].is_record;
   if (other.space != unreadable.space || (other.opaque && !other.is_record) || other.scaled_to ||
       (!is_helm && (other.kind == kDelete) != (unreadable.kind == kDelete))) {
+    return false;
+  }
+  // The operator of a custom resource in the release may write at any time.
+  const bool is_custom = kube::KindOf(other.resource).is(kube::Kind::Nature::kCustom);
+  if (is_helm && !(is_custom && other.name() == unreadable.name()) &&
+      IsOutOfHelmsOrder(writes, group, unreadable)) {
     return false;
   }
   // A mounted Secret is often a certificate, which its controller updates whenever it likes.
@@ -65,7 +91,7 @@ bool IsLinked(std::span<const ObjectWrite> writes,
   }
   // An operator creates or adopts the objects of a new custom resource, and they go with it.
   const bool is_operated =
-      kube::KindOf(other.resource).is(kube::Kind::Nature::kCustom) &&
+      is_custom &&
       (other.kind == kDelete || (other.kind == kCreate && other.revision < unreadable.revision));
   return is_operated && !may_be_renewed &&
          (IsNamedAfter(unreadable.name(), other.name()) ||

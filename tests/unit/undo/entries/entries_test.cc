@@ -191,6 +191,23 @@ TEST_F(EntriesTest, AHelmUpgradeIsOneEntryHoweverLongItWaits) {
   EXPECT_EQ(Actions(), (std::vector<Positions>{{0, 1, 4}, {2}, {3}, {5}}));
 }
 
+TEST_F(EntriesTest, AnEncryptedSecretThatIsUpdatedOutOfHelmsOrderIsNotPartOfTheUpgrade) {
+  for (const char* name : {"sh.helm.release.v1.web.v1", "web-early", "web-db", "web", "web-key"}) {
+    PutEncrypted(std::string("secrets/a/") + name);
+  }
+  BeginHistory();
+  PutEncrypted("secrets/a/web-early");
+  PutEncrypted("secrets/a/sh.helm.release.v1.web.v2");
+  Put("serviceaccounts/a/web", "helm", kOfRelease);
+  PutEncrypted("secrets/a/web-db");
+  Put("configmaps/a/web", "helm", kOfRelease);
+  PutEncrypted("secrets/a/web");
+  PutEncrypted("secrets/a/web-key");
+  PutEncrypted("secrets/a/sh.helm.release.v1.web.v1");
+  PutEncrypted("secrets/a/sh.helm.release.v1.web.v2");
+  EXPECT_EQ(Actions(), (std::vector<Positions>{{0}, {1, 2, 3, 4, 7, 8}, {5}, {6}}));
+}
+
 TEST_F(EntriesTest, AHookDoesNotEndAnUpgradeWhoseRecordsAreEncrypted) {
   PutEncrypted("secrets/a/sh.helm.release.v1.web.v1");
   BeginHistory();
