@@ -83,6 +83,17 @@ class Writer {
     return kube::WithSignature(value, manager, seconds_, in_.run);
   }
 
+  // Records a write for the take-back. An entry begins with an action, so the first writes do not
+  // count if they look like a controller's, as a default ServiceAccount does.
+  Status Record(const std::string& key,
+                std::string_view before,
+                std::string_view after,
+                int64_t revision) {
+    has_acted_ = has_acted_ || ClassifySpan(in_.facts.layout, key, before, after).role ==
+                                   ObjectWrite::Role::kAction;
+    return has_acted_ ? journal_.RecordWritten(revision) : absl::OkStatus();
+  }
+
   // Lets the controllers see the objects of another stage than `next`.
   void Settle(int next = -1) {
     if (unsettled_ && *unsettled_ != next) {
@@ -179,7 +190,7 @@ class Writer {
         if (step.is_object) {
           created_at_[step.item] = (*revisions)[i];
         }
-        MS_RETURN_IF_ERROR(journal_.RecordWritten((*revisions)[i]));
+        MS_RETURN_IF_ERROR(Record(writes[i].key, "", *writes[i].value, (*revisions)[i]));
         MS_RETURN_IF_ERROR(journal_.Mark(step.item, Progress::kDone));
         continue;
       }
@@ -253,10 +264,11 @@ class Writer {
 
   Status Finish(Step& step, const mvccpb::KeyValue& live, std::optional<std::string> value) {
     const bool writes = value != live.value();
-    MS_ASSIGN_OR_RETURN(const int64_t revision, Overwrite(live, std::move(value)));
+    MS_ASSIGN_OR_RETURN(const int64_t revision, Overwrite(live, value));
     step.state = Step::State::kWritten;
-    return writes && step.action != Act::kRelink ? journal_.RecordWritten(revision)
-                                                 : absl::OkStatus();
+    return writes && step.action != Act::kRelink
+               ? Record(live.key(), live.value(), value.value_or(""), revision)
+               : absl::OkStatus();
   }
 
   Status Change(Step& step, const Live& live) {
@@ -584,6 +596,7 @@ class Writer {
   std::optional<int>
       unsettled_;  // The stage of the last write, until the controllers have seen it.
   bool has_looked_again_ = false;
+  bool has_acted_ = false;
   std::map<size_t, int64_t> created_at_;  // The revisions of the restored objects, by item.
 };
 

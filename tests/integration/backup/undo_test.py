@@ -167,6 +167,22 @@ class UndoTest(UndeleteTestCase):
         (again,) = (listed for listed in self.entries() if listed['first_revision'] == bad)
         self.assertEqual(again['command'], entry['command'])
 
+    def test_an_undo_that_begins_with_a_default_account_can_be_taken_back(self):
+        account = '/registry/serviceaccounts/shop/default'
+        stored = {'apiVersion': 'v1', 'kind': 'ServiceAccount', 'metadata': {'uid': account}}
+        self.put({account: compact_json(stored)})
+        self.apply('good')
+        namespace = '/registry/namespaces/shop'
+        deleted = self.revision() + 1
+        self.put({namespace: self.as_terminating(namespace)})
+        for key in account, CONFIG, DEPLOYMENT, namespace:
+            self.request(key)
+        output = self.run_ctl('revert', f'--entry={deleted}', '--yes')
+        self.assertEqual(self.written_order(CONFIG, account)[0], account)
+        self.install_kubectl()
+        plan = self.run_printed(re.search('To take this back: (.*)', output)[1], '--dry-run')
+        self.assertRegex(plan, 'delete +ns/shop')
+
     def test_a_later_change_is_skipped_until_it_is_included_but_a_status_is_no_change(self):
         self.apply('good')
         bad = self.apply('bad')
