@@ -103,6 +103,14 @@ TEST_F(ClusterStatusTest, EachElectionHasItsReason) {
   EXPECT_THAT(NextReason(), HasSubstr("disk was slow"));
 }
 
+TEST_F(ClusterStatusTest, RestartedFollowerHasSeenNoElection) {
+  At(follower_).Stop();
+  cluster_.StartAll();
+  Settle();
+  EXPECT_TRUE(At(follower_).server().GetActivity().leader_changes.empty());
+  EXPECT_EQ(StatusFrom(follower_).leader_changes_size(), 1);
+}
+
 TEST_F(ClusterStatusTest, IsolatedLeaderReportsNoQuorumAndLaterExplainsTheElection) {
   const int isolated = leader_;
   for (const int other : {follower_, (leader_ + 2) % 3}) {

@@ -283,7 +283,7 @@ void MergeLeaderChanges(ClusterStatusResponse& status) {
   for (MemberReport& report : *status.mutable_members()) {
     for (const LeaderChange& seen : report.leader_changes()) {
       LeaderChange& merged = by_term.try_emplace(seen.term(), seen).first->second;
-      // A member that restarted learned of the leader late, so the earliest time is the best.
+      // A member that was cut off learned of the leader late, so the earliest time is the best.
       const int64_t time = std::min(merged.time(), seen.time());
       if (seen.certainty() > merged.certainty()) {
         merged = seen;

@@ -19,13 +19,14 @@ void LeaderLog::OnLeaderAlive(MonoTime stale_before) {
   }
 }
 
-void LeaderLog::OnLeader(MemberId leader, Term term, WallTime time) {
+void LeaderLog::OnLeader(MemberId leader, bool is_self, Term term, WallTime time) {
   const LeaderChangeCause cause = std::exchange(cause_, LeaderChangeCause::kUnknown);
-  MutexLock lock(mu_);
-  // A term has only one leader. This member has merely lost it and found it again.
-  if (!changes_.empty() && changes_.back().term == term) {
+  const Term before = std::exchange(term_, term);
+  // A term has only one leader, so in the same term this member has merely found it again.
+  if (before == term || (before == Term(0) && !is_self)) {
     return;
   }
+  MutexLock lock(mu_);
   if (changes_.size() == kChangesMax) {
     changes_.erase(changes_.begin());
   }

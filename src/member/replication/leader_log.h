@@ -32,14 +32,17 @@ class LeaderLog {
   // Reports that a leader is known. Evidence from before `stale_before` is forgotten, because the
   // leadership has outlasted it. It would otherwise be shown as the cause of a much later change.
   void OnLeaderAlive(MonoTime stale_before);
-  // Records that `leader` leads in `term`. Does nothing if that term is already recorded.
-  void OnLeader(MemberId leader, Term term, WallTime time);
+  // Records that `leader` leads in `term`, unless that term has had a leader before. The first
+  // leader after a start counts only if it `is_self`. Another one may have been elected long ago, and
+  // the restart of a follower would then look like an election.
+  void OnLeader(MemberId leader, bool is_self, Term term, WallTime time);
   // Returns the recorded changes, oldest first.
   std::vector<Change> changes() const;
 
  private:
   LeaderChangeCause cause_ = LeaderChangeCause::kUnknown;
   MonoTime noted_{0};
+  Term term_{0};  // The term of the last known leader.
   mutable Mutex mu_;
   std::vector<Change> changes_ ABSL_GUARDED_BY(mu_);
 };

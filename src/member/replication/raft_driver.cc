@@ -678,7 +678,7 @@ void RaftDriver::RecordLeaderChange(const raft::SoftState& state, MonoTime now) 
     c_.leader_log.Note(progress_.seen_leader ? kNoHeartbeat : kStartup, now);
   }
   if (state.leader != raft::kNoMember) {
-    c_.leader_log.OnLeader(state.leader, state.term, c_.clock.WallNow());
+    c_.leader_log.OnLeader(state.leader, state.leader == c_.self, state.term, c_.clock.WallNow());
   }
 }
 
