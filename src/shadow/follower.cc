@@ -5,6 +5,7 @@
 
 #include "fmt/format.h"
 
+#include "backup/restore/catalog.h"
 #include "base/common/log.h"
 #include "shadow/kinship.h"
 
@@ -167,8 +168,8 @@ Status Follower::Replace(Endpoint& endpoint, const Break& cause, int64_t parent_
   } else {
     MS_LOG(kWarn, "etcd has another history; beginning a new lineage")
         .Str("reason", cause.reason)
-        .Hex("old-lineage", p_.server.lineage().id)
-        .Hex("new-lineage", lineage.id);
+        .Str("old-lineage", backup::LineageName(p_.server.lineage().id))
+        .Str("new-lineage", backup::LineageName(lineage.id));
   }
   next_ = kNever;
   on_new_copy_();

@@ -90,7 +90,7 @@ class ServerAsSource : public MemberSource {
     if (error != Error::kOk && server_.upstream() != nullptr) {
       return FailedPrecondition(server_.upstream()->verdict().other_history().empty()
                                     ? "this shadow may not have etcd's newest state"
-                                    : "etcd may have lost this shadow's data; see `status`");
+                                    : "etcd may have lost this shadow's data");
     }
     return error == Error::kOk ? AwaitComparison(control) : Behind(error);
   }

@@ -180,8 +180,17 @@ class UndoTest(UndeleteTestCase):
         output = self.run_ctl('revert', f'--entry={deleted}', '--yes')
         self.assertEqual(self.written_order(CONFIG, account)[0], account)
         self.install_kubectl()
-        plan = self.run_printed(re.search('To take this back: (.*)', output)[1], '--dry-run')
+        take_back = re.search('To take this back: (.*)', output)[1]
+        plan = self.run_printed(take_back, '--dry-run', '--ignore-warnings')
         self.assertRegex(plan, 'delete +ns/shop')
+
+    def test_the_command_that_overwrites_later_writes_is_complete_and_on_one_line(self):
+        for version in 'good', 'bad', 'fixed':
+            self.apply(version)
+        listed = self.server.ctl('history', '-n', 'shop', f'--search-for={TIMEOUT_S}s')
+        command = re.search(r'`(mainstayctl revert .* -n shop .*--include all)`', listed)[1]
+        self.run_printed(command)
+        self.assertEqual(self.read(CONFIG)['data'], {'database': 'good'})
 
     def test_a_later_change_is_skipped_until_it_is_included_but_a_status_is_no_change(self):
         self.apply('good')

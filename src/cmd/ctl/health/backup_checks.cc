@@ -32,6 +32,15 @@ constexpr char kQuorumAdvice[] =
 constexpr char kSettlingAdvice[] =
     "This is normal just after a member has started or stopped. Look again in a minute.";
 
+// Returns the advice for backups of `member` that are late. Testing the target would mislead while
+// the member has an obstacle of its own.
+const char* AdviceForLateWork(const MemberBackups& member) {
+  return member.obstacle().empty()
+             ? kTestTargetAdvice
+             : "The backups continue by themselves once the member can make them. The other "
+               "findings of `mainstayctl status` show what it needs.";
+}
+
 // Returns true if too much time has passed since `since_ms` for work that takes up to `rounds`
 // intervals of --backup-log-every. Returns false if that time is unknown.
 bool HasLasted(const MemberBackups& member, int64_t since_ms, int rounds = 2) {
@@ -77,7 +86,7 @@ void CheckBackupWork(const MemberBackups& member, Verdict severity, Findings& ou
     const bool lasting = HasLasted(member, member.obstacle_since_ms());
     out.Add(lasting ? severity : Verdict::kUnknown,
             member.name() + " cannot make a backup: " + member.obstacle(),
-            lasting ? "Repair the member or the quorum first." : kSettlingAdvice);
+            lasting ? AdviceForLateWork(member) : kSettlingAdvice);
   } else if (HasLasted(member, read_ms)) {
     out.Add(severity,
             fmt::format("{} has not read the target for {}", member.name(),
@@ -95,11 +104,11 @@ void CheckLeaseHolder(const MemberBackups& holder, Findings& out) {
     const bool lasting = HasLasted(holder, holder.lease_taken_ms());
     out.Add(lasting ? Verdict::kFailure : Verdict::kUnknown,
             holder.name() + " has not yet archived the WAL up to the newest write",
-            lasting ? kTestTargetAdvice : kSettlingAdvice);
+            lasting ? AdviceForLateWork(holder) : kSettlingAdvice);
   } else if (HasLasted(holder, holder.archived_ms())) {
     out.Add(Verdict::kFailure,
             "the archived WAL was last complete " + AgoText(holder.archived_ms(), holder.time_ms()),
-            kTestTargetAdvice);
+            AdviceForLateWork(holder));
   }
   if (holder.undeleted_objects() > kUndeletedObjectsMax) {
     out.Add(Verdict::kWarning,
@@ -127,7 +136,7 @@ void CheckVacantLease(const BackupFacts& facts, Findings& out) {
     summary += fmt::format("; {} {}", member.name(), member.reason());
   }
   out.Add(fails ? Verdict::kFailure : Verdict::kUnknown, summary,
-          fails ? kTestTargetAdvice : kSettlingAdvice);
+          fails ? AdviceForLateWork(best) : kSettlingAdvice);
 }
 
 // Without a quorum nothing is written, so the state is unknown until a backup is overdue.
@@ -145,7 +154,7 @@ void CheckBackupAge(const MemberBackups& member, const BackupInfo& newest, Findi
                   SpanText(std::max<int64_t>(member.time_ms() - newest.time_ms(), 0) / 1000),
                   SpanText(member.interval_ms() / 1000));
   if (IsBackupOverdue(member, newest.time_ms())) {
-    out.Add(Verdict::kFailure, age, kTestTargetAdvice);
+    out.Add(Verdict::kFailure, age, AdviceForLateWork(member));
   }
   out.AddOkIfNone(age);
 }
@@ -164,7 +173,7 @@ void CheckWithoutListing(const BackupFacts& facts, const Status& error, Findings
   if (holder != nullptr && holder->has_last_backup()) {
     CheckBackupAge(*holder, holder->last_backup(), out);
   } else if (holder != nullptr && IsBackupOverdue(*holder, holder->lease_taken_ms())) {
-    out.Add(Verdict::kFailure, "the first backup is overdue", kTestTargetAdvice);
+    out.Add(Verdict::kFailure, "the first backup is overdue", AdviceForLateWork(*holder));
   }
 }
 

@@ -174,8 +174,7 @@ void CheckShadow(const ClusterFacts& facts, Findings& out) {
   if (!shadow.other_history().empty()) {
     out.Add(Verdict::kFailure, ShadowLine(shadow, now),
             "If etcd has lost data, restore it from the file that `mainstayctl snapshot save` gets "
-            "from the shadow, or "
-            "use `mainstayutl restore` on its backups. If etcd's data is right, run `mainstayctl "
+            "from the shadow, or from the backups. If etcd's data is right, run `mainstayctl "
             "backup accept`. See docs/shadow.md#when-etcd-loses-its-data.");
   } else {
     out.Add(VerdictOf(shadow.state() == "different" || !shadow.etcd_alarm().empty() || is_lost,

@@ -398,10 +398,13 @@ class EntryLister {
       first.is_object ? SuggestForObjects(all, group, entry) : SuggestForKeys(first, entry);
     }
     if (!entry.command().empty()) {
-      *entry.mutable_command() +=
-          LineageFlagOf(entry.writes(0).lineage()) + options_.repeated_flags;
+      *entry.mutable_command() += FlagsFor(entry);
     }
     return entry;
+  }
+
+  std::string FlagsFor(const ChangeEntry& entry) const {
+    return LineageFlagOf(entry.writes(0).lineage()) + options_.repeated_flags;
   }
 
   // Returns what the planner would do about `group`.
@@ -434,8 +437,8 @@ class EntryLister {
       return;
     }
     const bool is_namespace = selection_.kind == history::Selection::Kind::kNamespace;
-    AdviseOnEntry(selection_.layout, is_namespace ? selection_.name : "", *suggestion,
-                  group.is_written_again, entry);
+    AdviseOnEntry(selection_.layout, is_namespace ? selection_.name : "", FlagsFor(entry),
+                  *suggestion, group.is_written_again, entry);
     std::vector<std::string> burst;
     for (const WriteGroup& other : all.groups) {
       if (other.burst == group.burst && !other.undone_by && !other.is_undo) {

@@ -244,8 +244,15 @@ std::string RenderEntry(const Session& session, const ChangeEntry& entry, bool s
     text +=
         fmt::format("{}: {}\n", entry.is_undo() ? "To take it back" : "To undo", entry.command());
   }
-  if (!entry.advice().empty()) {
-    AppendWrapped(entry.advice(), 0, text);
+  // The arguments after these words stay on one line, so that the operator can copy them.
+  constexpr std::string_view kBeforeArguments = ", use ";
+  const std::string_view advice = entry.advice();
+  if (const size_t words = advice.rfind(kBeforeArguments);
+      words != advice.npos && advice.size() > kOutputColumns) {
+    AppendWrapped(advice.substr(0, words + kBeforeArguments.size() - 1), 0, text);
+    text += fmt::format("  {}\n", advice.substr(words + kBeforeArguments.size()));
+  } else if (!advice.empty()) {
+    AppendWrapped(advice, 0, text);
   }
   return text;
 }

@@ -56,6 +56,7 @@ bool CanRevert(const history::Cluster& cluster,
 
 void AdviseOnEntry(const kube::Layout& layout,
                    const std::string& space,
+                   const std::string& flags,
                    const undo::Suggestion& suggestion,
                    bool is_built_on,
                    ChangeEntry& entry) {
@@ -78,8 +79,8 @@ void AdviseOnEntry(const kube::Layout& layout,
                          ? "Later entries build on this one, so it has no command."
                      : suggestion.changed_later > 0
                          ? fmt::format("Later writes have replaced this change. To overwrite them, "
-                                       "use `revert --entry {} --include all`.",
-                                       RevisionsOf(entry))
+                                       "use `{}{} --include all`.",
+                                       command, flags)
                          : "");
     return;
   }

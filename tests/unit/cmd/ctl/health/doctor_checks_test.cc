@@ -447,6 +447,16 @@ TEST_F(DoctorTest, AHandoverOfTheBackupLeaseIsUnknownUntilItLasts) {
   EXPECT_THAT(Check("backups"), Has("failure: no responding member"));
 }
 
+TEST_F(DoctorTest, AMemberWithAnObstacleDoesNotBlameTheTarget) {
+  const auto advice = [this] { return RenderFindings(Examine(facts_)); };
+  saver(2).set_archived_ms(AgoMs(600));
+  EXPECT_THAT(advice(), Has("tests the target"));
+  saver(2).set_obstacle("etcd may have lost this shadow's data");
+  saver(2).set_obstacle_since_ms(AgoMs(600));
+  EXPECT_THAT(advice(), Has("The backups continue"));
+  EXPECT_THAT(advice(), ::testing::Not(Has("tests the target")));
+}
+
 TEST_F(DoctorTest, OnlyLastingHoldersThatReachTheirTargetsProveSeparateTargets) {
   TakeLease(1, 5);
   EXPECT_EQ(Examine(facts_).verdict(), "unknown");
