@@ -3,7 +3,7 @@
 from tests.harness import encode, wait_until
 from tests.harness.member_state import revision
 
-from .fixture import NO_FULL_HASHES, ShadowTestCase
+from .fixture import LASTING_KEYS, NO_FULL_HASHES, ShadowTestCase
 
 WATCH_BATCH = 1000  # etcd sends a watch that is behind this many revisions at a time.
 
@@ -28,6 +28,7 @@ class CompactedDeletionsTest(ShadowTestCase):
 
     def slow_test_a_compaction_between_two_batches_of_a_watch_loses_no_deletion(self):
         self.start_etcd()
+        self.etcd.put(LASTING_KEYS)
         link = self.create_link()
         self.start_shadow(NO_FULL_HASHES, urls=[link.url])
         operations = [

@@ -17,6 +17,8 @@ ETCD = pathlib.Path(os.environ['MAINSTAY_ETCD'])
 SEED = int(os.environ.get('MAINSTAY_SEED', '1'))
 FULL = bool(os.environ.get('MAINSTAY_FULL'))
 
+# After a gap, a shadow follows again only if enough keys prove that etcd has its history.
+LASTING_KEYS = {f'lasting/{number}': 'v' for number in range(10)}
 # With this flag, the shadow compares only the hashes of compactions after its first comparison.
 NO_FULL_HASHES = '--corrupt-check-time=1h'
 NEW_LINEAGE = 'etcd has another history; beginning a new lineage'

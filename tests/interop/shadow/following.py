@@ -10,6 +10,7 @@ from tests.harness.shadow import Shadow, client_url
 
 from .fixture import (
     FULL,
+    LASTING_KEYS,
     NO_FULL_HASHES,
     SEED,
     ShadowTestCase,
@@ -169,7 +170,7 @@ class FollowingTest(ShadowTestCase):
     def slow_test_it_follows_a_compaction_at_the_first_revision_that_it_lacks(self):
         # Such a compaction removes some events of that revision, but a watch from there succeeds.
         self.start_etcd()
-        self.etcd.put({'x1': 'a', 'x2': 'b'})
+        self.etcd.put(LASTING_KEYS | {'x1': 'a', 'x2': 'b'})
         self.start_shadow()
         self.shadow.stop()
         operations = [
@@ -205,7 +206,7 @@ class FollowingTest(ShadowTestCase):
 
         wait_until(has_size, self.shadow.metrics)
         reports_quota = 'dbSizeQuota' in self.etcd.call('maintenance/status', {})
-        self.assertEqual(self.shadow.verdict()['etcd_quota'], quota if reports_quota else 0)
+        self.assertEqual(self.shadow.verdict().get('etcd_quota', 0), quota if reports_quota else 0)
 
         self.etcd.ctl('del', '--prefix', 'large/')
         self.etcd.call('kv/compaction', {'revision': revision(self.etcd), 'physical': True})

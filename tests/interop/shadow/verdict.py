@@ -98,6 +98,8 @@ class VerdictTest(ShadowTestCase):
         self.expect_equal()
         self.assertTrue(self.shadow.wait_ready())
         self.assertEqual(self.shadow.metric('mainstay_shadow_verdict'), 1)
-        followed = self.shadow.verdict()['equal_seconds']
-        self.assertGreater(followed, 0)
+        # The output omits the field until a whole second has been followed and compared.
+        followed = wait_until(
+            lambda: self.shadow.verdict().get('equal_seconds'), self.shadow.log_tail, interval=0.2
+        )
         self.assertLessEqual(followed, time.monotonic() - began - outage + 1)
