@@ -1,6 +1,7 @@
 #include "shadow/etcd_client.h"
 
 #include <algorithm>
+#include <charconv>
 #include <deque>
 #include <utility>
 #include <vector>
@@ -11,6 +12,7 @@
 #include "base/common/semver.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
+#include "member/transport/network.h"
 
 namespace mainstay::shadow {
 namespace {
@@ -268,6 +270,20 @@ StatusOr<pb::StatusResponse> Endpoint::ReadStatus() {
   return status;
 }
 
+int64_t Endpoint::ReadQuota() const {
+  if (observation_.quota_bytes != 0) {
+    return observation_.quota_bytes;
+  }
+  constexpr std::string_view kSeries = "\netcd_server_quota_backend_bytes ";
+  const auto page = transport::CallUrl(url_, {.path = "/metrics"}, client_.tls(), kConnectTimeout);
+  const std::string_view text = page.ok() ? std::string_view(page->response.body) : "";
+  double quota = 0;
+  if (const size_t at = text.find(kSeries); at != text.npos) {
+    std::from_chars(text.data() + at + kSeries.size(), text.data() + text.size(), quota);
+  }
+  return quota > 0 && quota < 0x1p63 ? static_cast<int64_t>(quota) : 0;
+}
+
 StatusOr<pb::MemberListResponse> Endpoint::ReadMembers() {
   pb::MemberListResponse response;
   MS_RETURN_IF_ERROR(Call("Cluster/MemberList", pb::MemberListRequest(), &response, kCallTimeout));
@@ -379,14 +395,17 @@ StatusOr<bool> Endpoint::Receive(std::string_view method,
 EtcdClient::EtcdClient(Settings settings, WorkControl control)
     : settings_(std::move(settings)), control_(std::move(control)) {}
 
+net::ClientTlsOptions EtcdClient::tls() const {
+  return {.cert_file = settings_.cert_file,
+          .key_file = settings_.key_file,
+          .ca_file = settings_.ca_file,
+          .skip_verify = settings_.skip_verify};
+}
+
 StatusOr<std::unique_ptr<Endpoint>> EtcdClient::Connect(const std::string& url) {
   MS_ASSIGN_OR_RETURN(const net::Url parsed, net::ParseUrl(url));
   // Each connection reads the files anew, so a renewed certificate needs no restart.
-  const net::ClientTlsOptions tls{.cert_file = settings_.cert_file,
-                                  .key_file = settings_.key_file,
-                                  .ca_file = settings_.ca_file,
-                                  .skip_verify = settings_.skip_verify};
-  auto channel = net::GrpcChannel::Open(parsed, tls, kConnectTimeout);
+  auto channel = net::GrpcChannel::Open(parsed, tls(), kConnectTimeout);
   if (!channel.ok()) {
     return WithAdvice(FailedPrecondition(Message(channel.status())),
                       "check the files in --cacert, --cert and --key, or in --certs-dir");

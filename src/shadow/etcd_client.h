@@ -54,6 +54,9 @@ class Endpoint {
   StatusOr<int64_t> ReadRevision();
   StatusOr<etcdserverpb::RangeResponse> ReadRange(const etcdserverpb::RangeRequest& request);
   StatusOr<etcdserverpb::StatusResponse> ReadStatus();
+  // Returns the member's quota in bytes. etcd 3.5 shows it only in its metrics, so the result is 0 if
+  // the URL does not serve them.
+  int64_t ReadQuota() const;
   StatusOr<etcdserverpb::MemberListResponse> ReadMembers();
   // Returns the revision at which the member is compacted, or `known` if that is no later.
   // REQUIRES: `known` is not above the member's revision.
@@ -130,6 +133,7 @@ class EtcdClient {
   // Returns nullopt if there was no login yet, and an empty token if etcd needs none.
   std::optional<std::string> token() const;
   void set_token(std::optional<std::string> token);
+  net::ClientTlsOptions tls() const;
 
   const Settings settings_;
   const WorkControl control_;

@@ -104,7 +104,7 @@ std::chrono::nanoseconds SnapshotTimeout(int64_t size_bytes, int slow_attempts) 
 }
 
 bool EndangersQuota(const Observation& before, int64_t size_bytes, int64_t used_bytes) {
-  // etcd 3.5 reports no quota. Assume its default, or its largest advised quota if that is passed.
+  // If the quota is unknown, assume etcd's default, or its largest advised quota if that is passed.
   constexpr int64_t kDefault = int64_t{2} << 30, kAdvisedMax = int64_t{8} << 30;
   const int64_t assumed = before.size_bytes < kDefault ? kDefault : kAdvisedMax;
   const int64_t quota = before.quota_bytes != 0 ? before.quota_bytes : assumed;

@@ -92,7 +92,9 @@ Status SnapshotSource::With(Endpoint& endpoint,
     return WithAdvice(Annotate(fits, "etcd's snapshot does not fit: "),
                       "enlarge the shadow's disk");
   }
-  const StatusOr<Observation> before = RecordAttempt(endpoint.observation());
+  Observation now = endpoint.observation();
+  now.quota_bytes = endpoint.ReadQuota();
+  const StatusOr<Observation> before = RecordAttempt(now);
   if (!before.ok()) {
     return Annotate(before.status(), reason + "; ");
   }
