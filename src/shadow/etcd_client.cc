@@ -9,6 +9,7 @@
 #include "fmt/format.h"
 
 #include "base/common/error_table.h"
+#include "base/common/log.h"
 #include "base/common/semver.h"
 #include "base/common/text.h"
 #include "base/common/url.h"
@@ -275,13 +276,19 @@ int64_t Endpoint::ReadQuota() const {
     return observation_.quota_bytes;
   }
   constexpr std::string_view kSeries = "\netcd_server_quota_backend_bytes ";
-  const auto page = transport::CallUrl(url_, {.path = "/metrics"}, client_.tls(), kConnectTimeout);
+  const auto page = transport::CallUrl(url_, {.path = "/metrics"}, client_.tls(), kCallTimeout);
   const std::string_view text = page.ok() ? std::string_view(page->response.body) : "";
   double quota = 0;
   if (const size_t at = text.find(kSeries); at != text.npos) {
     std::from_chars(text.data() + at + kSeries.size(), text.data() + text.size(), quota);
   }
-  return quota > 0 && quota < 0x1p63 ? static_cast<int64_t>(quota) : 0;
+  if (quota > 0 && quota < 0x1p63) {
+    return static_cast<int64_t>(quota);
+  }
+  MS_LOG(kWarn, "etcd's quota is unknown; assuming 2 GiB, or 8 GiB for a larger database")
+      .Str("endpoint", url_)
+      .Error(page.ok() ? "/metrics shows no quota" : Message(page.status()));
+  return 0;
 }
 
 StatusOr<pb::MemberListResponse> Endpoint::ReadMembers() {

@@ -10,7 +10,6 @@ import time
 from tests.harness import http2
 from tests.harness.servers import Background
 
-_TLS_HANDSHAKE = b'\x16'
 _SECONDS = {'H': 3600, 'M': 60, 'S': 1, 'm': 1e-3, 'u': 1e-6, 'n': 1e-9}
 
 # `method` is a name such as "KV/Range". `timeout` is in seconds, or None if the call has none.
@@ -106,7 +105,7 @@ class Link(Background, socketserver.ThreadingTCPServer):
             client.shutdown(socket.SHUT_RDWR)
 
     def _forward_requests(self, client, server):
-        if client.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE:
+        if client.recv(1, socket.MSG_PEEK) != http2.PREFACE[:1]:  # It is TLS, or a GET of HTTP/1.
             while data := client.recv(16384):
                 self._passes.wait()
                 server.sendall(data)
