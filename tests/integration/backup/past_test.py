@@ -157,6 +157,15 @@ class PastTest(TestCase):
         rows, _ = self.history('deploy/web', '-n', 'shop', '--since', then)
         self.assertEqual([row['revision'] for row in rows], [3])
 
+    def test_a_period_in_the_index_may_have_more_entries_than_the_limit(self):
+        self.start()
+        for manager in 'installer', 'helm', 'argocd', 'kubectl':
+            self.server.put({WEB: stored('Deployment', manager, {'image': manager})})
+        self.compact()
+        listed = self.ctl('history', '-A', '--since=3', '--limit=1').stdout
+        self.assertRegex(listed, '^Entry 5, ')
+        self.assertNotIn('Entry 4', listed)
+
     def test_the_index_does_not_build_on_what_precedes_a_doubt_or_a_new_writer(self):
         def has_image(revision):
             return any(self.backup_cluster.target.glob(f'*/index/*-{revision:x}-0-*.idx'))
@@ -440,6 +449,8 @@ class PastTest(TestCase):
         )
         self.start()
         self.server.put({'k': 'new', 'other': 'x'})
+        _, notes = self.history('other', '--limit=1')
+        self.assertEqual(notes, 'The time before a restore was not searched. Raise --limit.')
         for prepare in self.back_up, self.compact:
             prepare()
             self.assertEqual(self.ctl('get', 'k', '--at', then).stdout, 'k\nold\n')

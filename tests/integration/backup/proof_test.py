@@ -148,6 +148,30 @@ class ShadowTest(ProofTestCase):
         self.expect_kept_copy(shadow)
         self.assertEqual(shadow.verdict()['other_history'], 'revision 5 has other keys')
 
+    def test_the_deletion_of_a_key_that_the_copy_lacks_is_a_difference(self):
+        uid = self.server.contents()['uid']
+        self.server.put({'a': '1', 'heartbeat': 'up'})
+        shadow = self.start_shadow()
+        shadow.stop()
+        # The same history is written again, with one more key in an earlier revision.
+        self.restart_empty()
+        self.server.put({'uid': uid, 'password': 'first'})
+        self.assertEqual(self.server.try_ctl('txn', input='\nput a 1\nput b 1\n\n\n').returncode, 0)
+        self.server.put({'heartbeat': 'up'})
+        self.server.ctl('del', 'b')
+        self.server.put({f'new{i}': 'v' for i in range(15)})
+        self.server.restart()
+        shadow.launch()
+        self.assertIn('lacks a key', shadow.wait_for_state('different')['difference'])
+
+    def test_status_says_why_the_shadow_cannot_connect(self):
+        shadow = self.start_shadow()
+        shadow.kill()
+        self.server.kill()
+        shadow.launch()
+        problem = wait_until(lambda: shadow.verdict().get('problem'), shadow.log_tail, interval=0.1)
+        self.assertIn(client_url(self.server), problem)
+
     def test_an_accepted_history_becomes_the_default_but_gets_no_past(self):
         shadow = self.start_shadow(*self.backup_flags)
         expect_backups_ok(shadow)

@@ -120,6 +120,15 @@ class RevertTest(UndeleteTestCase):
         target = self.edit(key, 'k8s:enc:kms:v1:p:a', 'k8s:enc:kms:v1:p:b')
         self.assertIn('does not name', self.revert(*target, '--yes', code=1))
 
+    def test_an_encrypted_secret_returns_to_a_version_in_the_middle_of_its_history(self):
+        self.start()
+        key = '/registry/secrets/shop/db'
+        self.put({key: encrypted(b'first')})
+        target = self.edit(key, encrypted(b'good'), encrypted(b'bad'))
+        self.put({key: encrypted(b'worse')})
+        self.revert(*target, '--yes')
+        self.assertEqual(self.values()[key], encrypted(b'good'))
+
     def test_a_piped_value_is_repaired(self):
         self.start()
         key = '/registry/minions/a'

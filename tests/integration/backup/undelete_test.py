@@ -332,6 +332,18 @@ class KeysTest(UndeleteTestCase):
             first,
         )
 
+    def test_a_prefix_comes_from_the_archived_wal_and_leaves_no_saved_values(self):
+        self.start('--backup-index=false', backups=True)
+        self.server.call('lease/grant', {'ID': 7, 'TTL': 900})
+        self.put({'/p/ended': 'v'}, lease=7)
+        pairs = self.put({'/p/a': b'a', '/p/b': b'b'})
+        self.delete_prefix('/p/')
+        self.server.call('lease/revoke', {'ID': 7})
+        self.compact()
+        self.assertEqual(list(self.undelete('/p/', '--prefix')['skipped']), ['/p/ended'])
+        self.assertEqual(self.values(), pairs)
+        self.assertEqual(self.saved_plans(), [])  # The backups still have the skipped key.
+
     def test_without_archived_wal_a_key_comes_from_the_last_backup_that_has_it(self):
         self.start('--backup-every=1s', '--backup-keep=1000s', '--backup-keep-log=0', backups=True)
         self.put({'/p/a': 'a'})
@@ -722,6 +734,11 @@ class KubernetesTest(UndeleteTestCase):
         self.assertEqual(
             self.undelete('/registry/clusterrolebindings/r', '--prefix')['restored'], [binding]
         )
+
+    def test_the_whole_store_of_a_kubernetes_is_refused_before_any_search(self):
+        self.start()
+        self.put({'/registry/namespaces/kube-system': stored('system')})
+        self.assertIn('covers several Kubernetes resources', self.refusal('/', '--prefix'))
 
     def test_a_deletion_that_began_before_the_compaction_is_completed_from_the_backups(self):
         for seal in (lambda value: value, encrypted):

@@ -22,6 +22,7 @@ WEBHOOK = '/registry/validatingwebhookconfigurations/guard'
 TYPES = {
     'configmaps': ('v1', 'ConfigMap'),
     'deployments': ('apps/v1', 'Deployment'),
+    'jobs': ('batch/v1', 'Job'),
     'namespaces': ('v1', 'Namespace'),
     'networkpolicies': ('networking.k8s.io/v1', 'NetworkPolicy'),
     'minions': ('v1', 'Node'),
@@ -329,11 +330,12 @@ class UndoTest(UndeleteTestCase):
     def test_a_namespace_is_reverted_without_what_controllers_write(self):
         self.create_database()
         self.apply('good')
+        pod, reads = '/registry/pods/shop/web', {'envFrom': [{'configMapRef': {'name': 'web'}}]}
+        self.write(f'{pod}-older', 'kube-controller-manager', owner='set', spec=reads)
         then = self.revision()
         self.write(CONFIG, 'kubectl', data={'database': 'bad'})
         self.delete(DEPLOYMENT)
         self.write('/registry/configmaps/other/web', 'kubectl')
-        pod, reads = '/registry/pods/shop/web', {'envFrom': [{'configMapRef': {'name': 'web'}}]}
         self.write(pod, 'kube-controller-manager', owner='set', spec=reads)
         result = json.loads(
             self.run_ctl('revert', '-n=shop', f'--at={then}', '--dry-run', '-w=json')
@@ -498,6 +500,21 @@ class UndoTest(UndeleteTestCase):
         # The removal of a field leaves the earlier manager in place.
         self.assertTrue(is_listed_after_write('operator', 'a'))
         self.assertTrue(is_listed_after_write('kubectl-client-side-apply', 'c'))
+
+    def test_the_plan_says_that_a_created_job_has_run(self):
+        job = {'key': '/registry/jobs/shop/migrate', 'manager': 'kubectl', 'spec': {}}
+        entry = self.request(job, {'key': POLICY, 'manager': 'kubectl', 'spec': {}})
+        self.assertIn('Some Jobs have run', self.run_ctl('revert', f'--entry={entry}', '--dry-run'))
+
+    def test_the_deletion_of_a_created_object_can_be_taken_back(self):
+        self.write(CONFIG, 'kubectl', data={'database': 'wanted'})
+        entry = f'--entry={self.revision()}'
+        delete = f'{binary("mainstayctl")} --endpoints={self.server.address} del'
+        self.install_kubectl(f'{KUBECTL}{delete} {CONFIG}\n')
+        output = self.run_ctl('revert', entry, '--yes', '--delete-created')
+        self.assertNotIn(CONFIG, self.values())
+        self.run_printed(re.search('To take this back: (.*)', output)[1])
+        self.assertEqual(self.read(CONFIG)['data'], {'database': 'wanted'})
 
     def test_bad_arguments_are_refused(self):
         self.put({'plain': 'value'})

@@ -9,6 +9,7 @@
 #include "gtest/gtest.h"
 
 #include "backup/format/backup_lease.h"
+#include "backup/restore/replay.h"
 #include "base/common/coding.h"
 #include "base/common/sha256.h"
 #include "base/env/file_system.h"
@@ -50,6 +51,17 @@ class BackupArchiveTest : public ::testing::Test, public Clock {
                                       .sha256 = Hex(Sha256Of(database))}),
               Status());
     return label;
+  }
+  // Adds a backup of an empty store at index 1 and hour 1, on which entries can be replayed.
+  void AddReplayableBackup() {
+    std::string one;
+    AppendBE64(&one, 1);
+    const std::string database = snapshot::BoltDatabase(
+        {{"meta", {{"confState", R"({"voters":[1]})"}, {"consistent_index", one}, {"term", one}}}});
+    ASSERT_EQ(WriteFileAtomically(PosixFileSystem(), dir_ + "/db", database), Status());
+    const auto original = Replay::Open(env_, dir_ + "/db", dir_ + "/db.store").value();
+    AddBackup({1, 1, std::chrono::hours(1), 1}, database,
+              original->View()->HashKv(0).value()->hash);
   }
   // Advances the clock by 2 seconds, and lets `member` try once to acquire or renew the backup
   // lease. If `offered` is true, the member offers to hand the lease over. Returns true if the

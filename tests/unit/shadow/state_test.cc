@@ -52,7 +52,9 @@ TEST_F(ShadowStateTest, IsEqualOnlyWhileCurrentAndRecentlyCompared) {
   EXPECT_EQ(Verdict(), "unknown");
   Compare(revision_);
   EXPECT_EQ(Verdict(), "equal");
-  Miss(16);
+  Miss(15);
+  EXPECT_EQ(Verdict(), "equal");
+  Miss(1);
   EXPECT_EQ(Verdict(), "behind");
   Follow(1);
   EXPECT_EQ(Verdict(), "equal");
@@ -127,6 +129,13 @@ TEST_F(ShadowStateTest, ANewCopyHoldsTheBackupsUntilItIsCompared) {
   EXPECT_TRUE(state_->verdict().holds_backups());
   EXPECT_EQ(state_->verdict().next_comparison_time(), UnixSeconds(clock_));
   Compare(200);
+  EXPECT_FALSE(state_->verdict().holds_backups());
+}
+
+TEST_F(ShadowStateTest, TheBackupsGoOnIfANewCopyDiffers) {
+  state_->Update([](Record& record) { record.OnNewCopy(200); });
+  ASSERT_TRUE(state_->verdict().holds_backups());
+  state_->RecordDifference(200, "how");
   EXPECT_FALSE(state_->verdict().holds_backups());
 }
 

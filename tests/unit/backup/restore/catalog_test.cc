@@ -5,6 +5,7 @@
 #include "gtest/gtest.h"
 
 #include "backup/restore/choice.h"
+#include "tests/unit/backup/archive_fixture.h"
 
 namespace mainstay::backup {
 namespace {
@@ -94,6 +95,12 @@ TEST(BackupCatalogTest, RevisionBumpExceedsEveryPossiblyRelatedLineage) {
   EXPECT_EQ(BumpAbove(20, 520, 1000), 1000u);
   EXPECT_EQ(BumpAbove(20, 521, 1000), 2000u);
   EXPECT_EQ(BumpAbove(20, 21, 1), 2u);
+}
+
+TEST_F(BackupArchiveTest, TheHighestRevisionOfALineageMayBeInAnEarlierTimeline) {
+  AddBackup({1, 1, 1h, 900});
+  AddBackup({2, 1, 2h, 5});
+  EXPECT_EQ(ReadLineage(archive_).value().highest_revision, 900);
 }
 
 }  // namespace

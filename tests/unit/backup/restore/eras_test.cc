@@ -228,6 +228,21 @@ TEST_F(BackupErasTest, AStrangerWithTheSameClusterIdStaysApartUntilItIsAccepted)
   }
 }
 
+TEST_F(BackupErasTest, AcceptingAHistoryGivesUpNeitherItselfNorItsShadow) {
+  ModelCluster other;
+  const uint64_t stranger = Add(other, ShadowRecord());
+  const uint64_t members = Add(cluster_, MemberRecord(LineageStart::kInherited));
+  target_.Begin(cluster_, ShadowRecord());
+  target_.Accept(members);
+  Ids given_up;
+  for (const Link& link : target_.At(members).record->links) {
+    if (link.seen != WallTime(0)) {
+      given_up.push_back(link.id);
+    }
+  }
+  EXPECT_EQ(given_up, Ids{stranger});
+}
+
 TEST_F(BackupErasTest, ARehearsalCopyIsNoAncestorOfALaterRestore) {
   const uint64_t production = Add(cluster_, MemberRecord(LineageStart::kBootstrapped));
   ModelCluster copy = cluster_.Restored(110, 1000);

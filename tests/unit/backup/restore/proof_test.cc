@@ -110,6 +110,23 @@ TEST_F(BackupProofTest, ARestoreSharesTheRevisionsUpToItsSnapshot) {
   EXPECT_EQ(found.shared, 2) << "the equal heartbeat follows a difference";
 }
 
+TEST_F(BackupProofTest, ADeletionAfterARestoreDoesNotHideWhatIsShared) {
+  earlier_.Put("object", kUid).Put("k", "v").Put("abandoned", "v");
+  later_.Put("object", kUid).Put("k", "v").Delete("k");
+  const Comparison found = later_.After(earlier_);
+  EXPECT_TRUE(found.differs && found.Proves(/*is_restored=*/true));
+  EXPECT_EQ(found.shared, 3);
+}
+
+TEST(BackupUniquenessTest, ATimeStampProvesAHistoryButItsPlaceholderDoesNot) {
+  const auto proves = [](const std::string& value) {
+    SampledStore earlier, later;
+    return later.Put("k", value).After(earlier.Put("k", value)).Proves(/*is_restored=*/false);
+  };
+  EXPECT_TRUE(proves("2021-01-10T12:20:01"));
+  EXPECT_FALSE(proves("0001-01-01T00:00:00"));
+}
+
 TEST_F(BackupProofTest, WhatIsCompactedAwayIsNeitherSharedNorDifferent) {
   for (SampledStore* store : {&earlier_, &later_}) {
     store->Put("object", kUid).Put("lease", "1").Put("lease", "2");

@@ -64,6 +64,14 @@ TEST_F(BackupArchiveTest, ALineageWithoutAnIdDoesNotEndAtItsLastBackup) {
       HasSubstr("lease"));
 }
 
+TEST_F(BackupArchiveTest, ANewTimelineOfAnIdleClusterIsNeitherARestoreNorAGap) {
+  const Label first = AddBackup({1, 7, 1h, 1}), second = AddBackup({2, 7, 2h, 1});
+  const StatusOr<Rebuilt> newest = Rebuild(env_, archive_, {}, dir_ + "/a");
+  ASSERT_EQ(newest.status(), Status());
+  EXPECT_EQ(newest->base.label, second);
+  EXPECT_EQ(Rebuild(env_, archive_, {.backup = first}, dir_ + "/b").status(), Status());
+}
+
 TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) {
   AddBackup(1, now_ = 1h);
   int files = 0;
@@ -87,13 +95,7 @@ TEST_F(BackupArchiveTest, RestoreWarnsIfTheLeaseOrLaterSegmentsShowNewerWrites) 
 }
 
 TEST_F(BackupArchiveTest, TheIdleTimeBeforeAClusterStoppedCanBeRestored) {
-  std::string one;
-  AppendBE64(&one, 1);
-  const std::string database = snapshot::BoltDatabase(
-      {{"meta", {{"confState", R"({"voters":[1]})"}, {"consistent_index", one}, {"term", one}}}});
-  ASSERT_EQ(WriteFileAtomically(PosixFileSystem(), dir_ + "/db", database), Status());
-  const auto original = Replay::Open(env_, dir_ + "/db", dir_ + "/db.store").value();
-  AddBackup({1, 1, 1h, 1}, database, original->View()->HashKv(0).value()->hash);
+  AddReplayableBackup();
   BackupLease backup_lease(archive_, env_, 1s);
   ASSERT_EQ(backup_lease.Read(), Status());
   ASSERT_EQ(backup_lease.Write({.point = {1}, .as_of = 3h, .timeline = 1, .saved = 1},

@@ -17,6 +17,7 @@ namespace {
 using Positions = std::vector<size_t>;
 
 constexpr char kPipeline[] = R"("labels":{"pipeline":"shop"},)";
+constexpr char kTerminating[] = R"("deletionTimestamp":"now",)";
 constexpr char kOfRelease[] =
     R"("annotations":{"meta.helm.sh/release-name":"web","meta.helm.sh/release-namespace":"a"},)";
 
@@ -26,17 +27,21 @@ class EntriesTest : public ::testing::Test {
   // `manager` is empty for a write that leaves no trace in managedFields. `metadata` is JSON that
   // ends with a comma.
   void Put(const std::string& path, const std::string& manager, const std::string& metadata = "") {
-    if (!manager.empty()) {
-      stamps_[path][manager] = writes_.size();
-    }
-    std::string entries;
-    for (const auto& [name, time] : stamps_[path]) {
-      entries += fmt::format(R"({}{{"manager":"{}","time":"{:04}"}})", entries.empty() ? "" : ",",
-                             name, time);
-    }
-    Record(path, fmt::format(R"({{"apiVersion":"v1","kind":"ConfigMap","data":{{"n":{}}},)"
-                             R"("metadata":{{{}"uid":"{}","managedFields":[{}]}}}})",
-                             writes_.size(), metadata, path, entries));
+    PutObject(
+        path, manager, metadata,
+        fmt::format(R"("apiVersion":"v1","kind":"ConfigMap","data":{{"n":{}}})", writes_.size()));
+  }
+  // Writes a Deployment that has only `replicas`.
+  void Scale(const std::string& path, const std::string& manager, int replicas) {
+    PutObject(path, manager, "",
+              fmt::format(R"("apiVersion":"apps/v1","kind":"Deployment","spec":{{"replicas":{}}})",
+                          replicas));
+  }
+  // Writes an object with the signature of the undo `run`.
+  void Revert(const std::string& path, const std::string& run) {
+    Record(path, fmt::format(R"({{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"uid":"{}",)"
+                             R"("managedFields":[{{"manager":"{}","subresource":"{}"}}]}}}})",
+                             path, kube::kRevertManager, run));
   }
   void PutEncrypted(const std::string& path) {
     Record(path, fmt::format("k8s:enc:aescbc:v1:key:{}", writes_.size()));
@@ -78,6 +83,22 @@ class EntriesTest : public ::testing::Test {
   }
 
  private:
+  void PutObject(const std::string& path,
+                 const std::string& manager,
+                 const std::string& metadata,
+                 const std::string& content) {
+    if (!manager.empty()) {
+      stamps_[path][manager] = writes_.size();
+    }
+    std::string entries;
+    for (const auto& [name, time] : stamps_[path]) {
+      entries += fmt::format(R"({}{{"manager":"{}","time":"{:04}"}})", entries.empty() ? "" : ",",
+                             name, time);
+    }
+    Record(path, fmt::format(R"({{{},"metadata":{{{}"uid":"{}","managedFields":[{}]}}}})", content,
+                             metadata, path, entries));
+  }
+
   void Record(const std::string& path, const std::string& value) {
     mvccpb::Event event;
     *event.mutable_prev_kv() = store_[path];
@@ -255,7 +276,7 @@ TEST_F(EntriesTest, ACascadeBelongsToItsDeletionHoweverLongItTakes) {
   Put("example.com/databases/b/main", "kubectl");
   Put("secrets/b/main", "operator", OwnedBy("example.com/databases/b/main"));
   BeginHistory();
-  Put("namespaces/a", "", R"("deletionTimestamp":"now",)");
+  Put("namespaces/a", "", kTerminating);
   Pause(60);
   Delete("example.com/databases/b/main");
   Pause(60);
@@ -332,6 +353,74 @@ TEST_F(EntriesTest, AnObjectThatReturnsWithItsUidIsAnUndoAndNotItsManagersWork) 
   ASSERT_EQ(groups.size(), 2);
   EXPECT_EQ(groups[1].undoes, 0);
   EXPECT_FALSE(groups[1].can_be_named);
+}
+
+TEST_F(EntriesTest, ADeleteIsNoConsequenceOfAnEditOfItsNamespace) {
+  Put("namespaces/a", "installer");
+  Put("configmaps/a/1", "installer");
+  BeginHistory();
+  Put("namespaces/a", "kubectl-label");
+  Pause(60);
+  Delete("configmaps/a/1");
+  EXPECT_EQ(Actions(), (std::vector<Positions>{{0}, {1}}));
+}
+
+TEST_F(EntriesTest, ADeletionThatIsCalledOffIsUndone) {
+  Put("configmaps/a/1", "installer");
+  BeginHistory();
+  Put("configmaps/a/1", "", kTerminating);
+  Put("configmaps/a/1", "");
+  const std::vector<WriteGroup> groups = GroupWrites(listed());
+  ASSERT_EQ(groups.size(), 2u);
+  EXPECT_EQ(groups[0].undone_by, 1u);
+}
+
+TEST_F(EntriesTest, ADeleteCompletesAnUndoAlthoughAFinalizerHoldsTheObject) {
+  Put("configmaps/a/1", "kubectl");
+  BeginHistory();
+  Put("configmaps/a/1", "kubectl");
+  Put("configmaps/a/new", "kubectl");
+  Revert("configmaps/a/1", "undo-1");
+  Pause(60);
+  Put("configmaps/a/new", "", kTerminating);
+  const std::vector<WriteGroup> groups = GroupWrites(listed());
+  ASSERT_EQ(groups.size(), 3u);
+  EXPECT_EQ(groups[2].undoes, 0u);
+}
+
+TEST_F(EntriesTest, TwoUndosInOneNamespaceAreTakenBackSeparately) {
+  Revert("configmaps/a/1", "undo-1");
+  Revert("configmaps/a/2", "undo-2");
+  Revert("configmaps/a/3", "undo-1");
+  EXPECT_EQ(Actions(), (std::vector<Positions>{{0, 2}, {1}}));
+}
+
+TEST_F(EntriesTest, TwoEditsOfOneObjectAreNotOfferedAsOneAction) {
+  Put("configmaps/a/1", "kubectl-patch");
+  Put("configmaps/a/1", "kubectl-patch");
+  const std::vector<WriteGroup> groups = GroupWrites(listed());
+  ASSERT_EQ(groups.size(), 2u);
+  EXPECT_EQ(groups[1].burst, 1u);
+}
+
+TEST_F(EntriesTest, AWiderRangeHasTheReplicasThatTheToolHasSetButNotThoseOfAnAutoscaler) {
+  Scale("deployments/a/web", "kubectl-create", 2);
+  Scale("deployments/a/mail", "kubectl-create", 2);
+  BeginHistory();
+  Put("configmaps/a/1", "kubectl-edit");
+  Pause(60);
+  Scale("deployments/a/mail", "", 5);
+  Scale("deployments/a/web", "kubectl-edit", 0);
+  EXPECT_EQ(FindNamedEntry(listed()).value_or(NamedEntry()).actions, (Positions{0, 2}));
+}
+
+TEST_F(EntriesTest, AnEncryptedObjectIsNotNamedAfterADeleteWithoutAnApplication) {
+  Put("configmaps/a/1", "kubectl");
+  PutEncrypted("roles/a/-reader");  // The name of a role may begin with a hyphen.
+  BeginHistory();
+  Delete("configmaps/a/1");
+  Delete("roles/a/-reader");
+  EXPECT_EQ(Actions(), (std::vector<Positions>{{0}, {1}}));
 }
 
 }  // namespace

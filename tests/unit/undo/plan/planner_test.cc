@@ -38,6 +38,11 @@ std::string Config(std::string_view data,
   return Object("v1 ConfigMap", uid, fmt::format(R"("data":{{{}}})", data), metadata);
 }
 
+// Returns the metadata of an object whose owner has `name` as its name and as its UID.
+std::string OwnedBy(std::string_view name) {
+  return fmt::format(R"("ownerReferences":[{{"name":"{0}","uid":"{0}"}}],)", name);
+}
+
 constexpr char kConfig[] = "/registry/configmaps/shop/web";
 constexpr char kWidget[] = "/registry/a.io/widgets/shop/w";
 constexpr char kJob[] = "/registry/jobs/shop/j";
@@ -80,6 +85,9 @@ struct Scene {
   }
 
   Plan Decide() const { return MakePlan(target, values, facts, choices).value(); }
+  bool Tells(Topic topic) const {
+    return std::ranges::contains(Decide().notices, topic, &Notice::topic);
+  }
 
   Target target;
   ValueFile values;
@@ -184,6 +192,74 @@ TEST(PlannerTest, EachSituationGetsItsStep) {
   }
 }
 
+TEST(PlannerTest, UndeleteOverwritesAReusedNameThatIsIncluded) {
+  Scene scene;
+  scene.target.scope = Scope::kMissing;
+  scene.Add("/app/x", "old", "", "new");
+  IncludeAll(scene);
+  const Step step = scene.Decide().steps.at(0);
+  EXPECT_EQ(step.state, State::kPending);
+  EXPECT_EQ(step.value, "old");
+}
+
+TEST(PlannerTest, AnObjectThatSomeoneIsDeletingIsSkippedForThatReasonAlone) {
+  Scene scene;
+  scene.Add(kConfig, Config(R"("a":"good")"), Config(R"("a":"bad")"),
+            Config(R"("a":"newer")", kTerminating));
+  const Step step = scene.Decide().steps.at(0);
+  EXPECT_EQ(step.why.reason, Reason::kDeletedLater);
+  EXPECT_TRUE(step.kept_fields.empty());
+}
+
+TEST(PlannerTest, ACreatedOwnerLetsGoOfTheObjectThatItHasAdopted) {
+  Scene scene;
+  const std::string adopted = Config(R"("a":"bad")", OwnedBy("w"));
+  const std::string widget = Object("a.io/v1 Widget", "w", R"("spec":{})");
+  scene.Add(kConfig, Config(R"("a":"good")"), adopted, adopted);
+  scene.Add(kWidget, "", widget, widget);
+  const Step step = scene.Decide().steps.at(0);
+  ASSERT_TRUE(step.is(Action::kRevert, State::kPending));
+  EXPECT_TRUE(kube::ReadObjectMetadata(step.value).owners.empty()) << step.value;
+}
+
+TEST(PlannerTest, ControllersMustStopOnlyIfARestoredOwnerCouldCreateItsObjectsAgain) {
+  const auto needs_stop = [](const std::string& key, const std::string& owner,
+                             const std::string& live) {
+    Scene scene;
+    scene.Add("/registry/replicasets/shop/web-1",
+              Object("apps/v1 ReplicaSet", "s", R"("spec":{})", OwnedBy("o")), "", "");
+    scene.Add(key, owner, "", live);
+    return scene.Decide().needs_stopped_controllers;
+  };
+  const std::string key = "/registry/deployments/shop/o";
+  const std::string deployment = Object("apps/v1 Deployment", "o", R"("spec":{})");
+  EXPECT_TRUE(needs_stop(key, deployment, ""));
+  EXPECT_FALSE(needs_stop(key, deployment, deployment)) << "the owner is already back";
+  EXPECT_FALSE(
+      needs_stop("/registry/namespaces/o", Object("v1 Namespace", "o", R"("spec":{})"), ""))
+      << "a namespace creates no ReplicaSet";
+}
+
+TEST(PlannerTest, AClaimIsNamedAsEndangeredOnlyWhileThePlanCanDeleteIt) {
+  const std::string key = "/registry/persistentvolumeclaims/shop/data";
+  const std::string claim = Object("v1 PersistentVolumeClaim", "c", R"("spec":{})");
+  Scene scene;
+  scene.Add(key, "", claim, claim);
+  EXPECT_TRUE(scene.Tells(Topic::kDeletionWouldSpread));
+  scene.choices.deletes_created = true;
+  EXPECT_TRUE(scene.Tells(Topic::kDeletionSpreads));
+  scene.choices.excluded.insert(key);
+  EXPECT_FALSE(scene.Tells(Topic::kDeletionSpreads) || scene.Tells(Topic::kDeletionWouldSpread));
+}
+
+TEST(PlannerTest, AnEntryOfOnlyEncryptedObjectsMayLackTheirOwner) {
+  Scene scene;
+  scene.Add("/registry/secrets/shop/db", "k8s:enc:aescbc:v1:key:bytes", "", "");
+  EXPECT_TRUE(scene.Tells(Topic::kOwnerUnreadable));
+  scene.Add(kConfig, Config(""), "", "");
+  EXPECT_FALSE(scene.Tells(Topic::kOwnerUnreadable));
+}
+
 TEST(PlannerTest, ARescuedObjectKeepsItsFinalizer) {
   Scene scene;
   scene.Add(kConfig, Config(""), "", Config("", kTerminating));
@@ -254,6 +330,19 @@ TEST(PlannerTest, APlanThatDoesNotFitSaysSo) {
   EXPECT_EQ(scene.Decide().shortage.value_or(Shortage()).cause, Shortage::Cause::kNeedsCompaction);
   scene.facts.space.emergency_retention = std::chrono::seconds(1);
   EXPECT_FALSE(scene.Decide().shortage);
+}
+
+TEST(PlannerTest, NoCompactionIsCountedOnIfItWouldFreeTooLittle) {
+  Scene scene;
+  scene.Add("/app/x", std::string(5000, 'v'), "", "");
+  scene.facts.space = {.used_bytes = 9000,
+                       .limit_bytes = 10'000,
+                       .history_bytes = 1000,
+                       .emergency_retention = std::chrono::seconds(1)};
+  EXPECT_EQ(scene.Decide().shortage.transform([](const Shortage& one) { return one.cause; }),
+            Shortage::Cause::kTooSmall);
+  scene.facts.space = {.used_bytes = 9000, .limit_bytes = 10'000, .is_etcd = true};
+  EXPECT_EQ(scene.Decide().shortage.value_or(Shortage()).cause, Shortage::Cause::kEtcdQuota);
 }
 
 using Data = std::map<std::string, std::string>;

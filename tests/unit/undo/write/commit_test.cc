@@ -6,6 +6,7 @@
 #include <chrono>
 #include <functional>
 #include <utility>
+#include <vector>
 
 namespace mainstay::undo {
 namespace {
@@ -78,6 +79,15 @@ TEST(CommitTest, ARetryOverwritesNeitherANewerValueNorAnotherCluster) {
   EXPECT_EQ(cluster.kv.value(), "newer");
   EXPECT_FALSE(cluster.Revert([&] { ++cluster.cluster_id; }).ok());
   EXPECT_EQ(cluster.kv.value(), "bad");
+}
+
+TEST(CommitTest, AnotherClientsEqualWriteIsNotClaimedUnlessAResponseWasLost) {
+  const LossyCluster cluster;
+  cluster.Put("bad");
+  const KeyWrite write{"key", cluster.kv.mod_revision(), "good"};
+  cluster.Put("good");
+  const Committer committer(cluster, IdentityOf(cluster).value(), {});
+  EXPECT_EQ(committer.Commit({&write, 1}).value(), std::vector<int64_t>{0});
 }
 
 }  // namespace
