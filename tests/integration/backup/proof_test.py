@@ -68,7 +68,7 @@ class ShadowTest(ProofTestCase):
         wait_until(lambda: shadow.verdict().get('other_history'), shadow.log_tail, interval=0.1)
         status = shadow.try_ctl('status')
         self.assertEqual(status.returncode, 1)
-        self.assertRegex(flat(status.stdout), 'mainstayutl restore.*mainstayctl backup accept')
+        self.assertRegex(flat(status.stdout), 'snapshot save.*from the backups.*backup accept')
         self.assertEqual(shadow.metric('mainstay_shadow_other_history'), 1)
         self.assertEqual(shadow.ctl('get', 'password', '--consistency=s'), 'password\nfirst\n')
 
