@@ -17,7 +17,7 @@ from tests.harness import (
     wait_until,
 )
 
-from .fixture import FULL, SEED, ShadowTestCase, compact, key_values, snapshot_calls
+from .fixture import FULL, LASTING_KEYS, SEED, ShadowTestCase, compact, key_values, snapshot_calls
 from .workload import Workload, fill
 
 MEGABYTES = 6  # A snapshot of this size does not fit into the buffers of a link.
@@ -55,6 +55,7 @@ class FaultsTest(ShadowTestCase):
     def setUp(self):
         super().setUp()
         self.start_etcd()
+        self.etcd.put(LASTING_KEYS)
         fill(self.etcd, self.random, MEGABYTES)
         self.link = self.create_link()
         self.create_shadow(urls=[self.link.url])

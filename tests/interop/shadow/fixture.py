@@ -17,8 +17,9 @@ ETCD = pathlib.Path(os.environ['MAINSTAY_ETCD'])
 SEED = int(os.environ.get('MAINSTAY_SEED', '1'))
 FULL = bool(os.environ.get('MAINSTAY_FULL'))
 
-# After a gap, a shadow follows again only if enough keys prove that etcd has its history.
-LASTING_KEYS = {f'lasting/{number}': 'v' for number in range(10)}
+# After a gap, a shadow follows again only if enough keys prove that etcd has its history. These
+# outnumber the keys of a Workload, all of which one request can delete.
+LASTING_KEYS = {f'lasting/{number}': 'v' for number in range(60)}
 # With this flag, the shadow compares only the hashes of compactions after its first comparison.
 NO_FULL_HASHES = '--corrupt-check-time=1h'
 NEW_LINEAGE = 'etcd has another history; beginning a new lineage'
@@ -113,7 +114,7 @@ class ShadowTestCase(TestCase):
             self.assertTrue(self.shadow.is_running(), self.shadow.log_tail())
             return self.shadow.try_ctl('get', 'any').returncode == 0
 
-        wait_until(reads, self.shadow.log_tail, interval=0.1)
+        wait_until(reads, lambda: f'{self.shadow.verdict()}{self.shadow.log_tail()}', interval=0.1)
 
     def expect_same_keys(self):
         """Compares the keys without the shadow's own verdict. Writers may keep running."""
