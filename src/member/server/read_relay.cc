@@ -10,7 +10,7 @@ namespace mainstay::member {
 void ReadRelay::WantReads(watch::ReadTopic topic) {
   const std::vector<MemberId> etcd = c_.EtcdMembers();
   for (const MemberId peer : c_.Others()) {
-    if (std::ranges::contains(etcd, peer)) {
+    if (std::ranges::find(etcd, peer) != etcd.end()) {
       continue;
     }
     {
