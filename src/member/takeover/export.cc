@@ -19,6 +19,7 @@
 #include "member/datadir/data_dir.h"
 #include "member/datadir/etcd_v2.h"
 #include "member/datadir/export_mark.h"
+#include "member/datadir/first_entries.h"
 #include "member/datadir/lineage_file.h"
 #include "member/datadir/live_copy.h"
 #include "member/datadir/log_salvage.h"
@@ -415,8 +416,11 @@ Status ExportEtcdDir(FileSystem& files,
   // Lowering the version on one member alone would make it disagree with the others. The members
   // are counted in `known` and not in `plan.cluster`. The store has only the list of its last
   // flush, so after a crash it may show a cluster of one that has since grown. `known` comes from
-  // members.copy, which is written soon after each change.
-  if (lowered && known->members.size() != 1 && !options.whole_cluster) {
+  // members.copy, which is written soon after each change. Before its first write, only the WAL
+  // has the members.
+  const size_t members = known->members.empty() ? member::MembersNamedIn(plan.log.entries).size()
+                                                : known->members.size();
+  if (lowered && members != 1 && !options.whole_cluster) {
     return FailedPrecondition(
         fmt::format("the cluster version is above {0}, so etcd {0} cannot run beside the other "
                     "members; lower it with `mainstayctl downgrade enable` first, or stop all "

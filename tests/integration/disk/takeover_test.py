@@ -242,6 +242,21 @@ class TakeoverTest(TestCase):
         member.start()
         self.assertEqual(describe(member), state)
 
+    def test_only_a_lone_member_lowers_its_version_after_a_crash_in_its_first_moments(self):
+        for size in 1, 2:
+            member, *_ = members = self.cluster(size).start()
+            wait_until(lambda one=member: cluster_version(one).startswith('3.7'), member.log)
+            written = member.put({'a': '1'})
+            for one in members:
+                one.kill()
+            (member.dir / 'member/members.copy').unlink()
+            if size == 1:
+                self.export(member, '3.5')
+                member.start()
+                self.assertEqual(member.contents(), written)
+            else:
+                self.assertRaisesRegex(AssertionError, 'whole-cluster', self.export, member, '3.5')
+
     def test_the_repetition_of_a_complete_export_says_that_it_is_complete(self):
         member, _ = self.unpack('3.7')
         member.start()
