@@ -103,6 +103,10 @@ class VerdictTest(TestCase):
             "the cluster's oldest moment is only 6.5 days old",
         )
 
+    def test_a_run_without_visitors_fails(self):
+        self.end.update(tried={}, succeeded={})
+        self.assert_failures('no visitor came')
+
     def test_a_run_that_skipped_work_fails(self):
         self.end['backups'] -= 1
         self.records['sample'][-1]['counters']['term'] = 2**32 - 1

@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <linux/futex.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -27,6 +28,7 @@ time_t ShiftedTime(time_t* out) __asm__("time");
 int ShiftedWait(pthread_cond_t* condition,
                 pthread_mutex_t* mutex,
                 const timespec* deadline) __asm__("pthread_cond_timedwait");
+int ShiftedSemaphoreWait(sem_t* semaphore, const timespec* deadline) __asm__("sem_timedwait");
 int ShiftedStat(const char* path, struct stat* out) __asm__("stat");
 intptr_t ShiftedSystemCall(intptr_t number,
                            intptr_t a,
@@ -97,6 +99,12 @@ int ShiftedWait(pthread_cond_t* condition, pthread_mutex_t* mutex, const timespe
   }
   const timespec real{.tv_sec = deadline->tv_sec - ShiftSeconds(), .tv_nsec = deadline->tv_nsec};
   return ::pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &real);
+}
+
+// A Python that was built for an older C library waits in this way, such as conda-forge's.
+int ShiftedSemaphoreWait(sem_t* semaphore, const timespec* deadline) {
+  const timespec real{.tv_sec = deadline->tv_sec - ShiftSeconds(), .tv_nsec = deadline->tv_nsec};
+  return ::sem_clockwait(semaphore, CLOCK_REALTIME, &real);
 }
 
 // Abseil gives the kernel its deadlines directly. gRPC's timers wait in this way, so a client would

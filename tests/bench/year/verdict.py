@@ -167,6 +167,7 @@ def failures(run):
     every_use = [used for sample in run['sample'] for used in sample['members'].values() if used]
     found = {
         'kubeload met an error, a lost write or a wrong event': end['load_status'] != 0,
+        'no visitor came': not end['tried'],
         'an acknowledged write of a visitor is lost': end['lost'] > 0,
         'the members disagree': any(state != end['states'][0] for state in end['states']),
         'a faulty store was replaced': any(used.get('repairs') for used in every_use),
