@@ -57,6 +57,9 @@ CLONE_NEWNET = 0x40000000
 PROGRAMS = ('mainstay', 'mainstayctl', 'mainstayutl', 'mainstay-proxy')
 # The long version, as the manifests have it.
 TAG = re.search(r'image: .*:(.*)', (ROOT / 'deploy/kubernetes/etcd.yaml').read_text())[1]
+# Defines a shell function that reaches the API server of start_api_server().
+KUBECTL = """kubectl() { HOME=$PWD command kubectl -s https://127.0.0.1:6443 --token secret \\
+    --certificate-authority etcd-certs/ca.crt "$@"; }"""
 
 
 def sh(script, inside=(), check=True):
@@ -168,6 +171,17 @@ class PackageTest(unittest.TestCase):
         eventually('systemctl is-active multi-user.target', inside)
         return inside
 
+    def start_api_server(self, *store_flags):
+        """Starts an API server for KUBECTL, with the certificates in the directory etcd-certs."""
+        sh('echo secret,admin,1,system:masters >tokens')
+        command = """kube-apiserver --advertise-address=10.0.0.1
+            --tls-cert-file=peer.crt --tls-private-key-file=peer.key
+            --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=../tokens
+            --service-account-issuer=test --service-account-key-file=peer.crt
+            --service-account-signing-key-file=peer.key"""
+        self.background('api', [*command.split(), *store_flags], cwd='etcd-certs')
+        eventually('curl -fk -H "Authorization: Bearer secret" https://127.0.0.1:6443/readyz')
+
     def image(self):
         sh(documented('unpack-image'))
         self.own_network()
@@ -275,6 +289,21 @@ class PackageTest(unittest.TestCase):
               etcdctl get greeting | grep hello""",
             inside,
         )
+
+    @needs('systemd-nspawn', 'kubectl', 'kube-apiserver')
+    def test_debian_package_serves_an_api_server(self):
+        inside = self.booted_debian()
+        sh(documented('install-deb'), inside)
+        sh('build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs')
+        self.start_api_server('--etcd-servers=http://127.0.0.1:2379')
+        sh(f'{KUBECTL}; kubectl -n kube-system create configmap note --from-literal=text=kept')
+        sh(
+            """mainstayctl get /registry/configmaps/kube-system/note | grep -a kept
+               systemctl restart mainstay""",
+            inside,
+        )
+        eventually(f'{KUBECTL}; kubectl -n kube-system label --overwrite configmap note seen=again')
+        sh(f'{KUBECTL}; kubectl -n kube-system get configmap -l seen=again -o yaml | grep kept')
 
     @needs('systemd-nspawn')
     def test_debian_package_replaces_etcd_3_4_and_can_be_rolled_back(self):
@@ -719,28 +748,21 @@ class PackageTest(unittest.TestCase):
     def test_static_pod(self):
         self.image()
         pod = yaml.safe_load(sh('cat deploy/kubernetes/etcd.yaml'))['spec']['containers'][0]
-        sh(
-            'build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs; '
-            'echo secret,admin,1,system:masters >tokens'
-        )
+        sh('build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs')
         volumes = {mount['mountPath']: mount['name'] for mount in pod['volumeMounts']}
         self.background('member', self.container('pod', '0:0', volumes) + pod['command'])
         for probe in ('startup', 'liveness', 'readiness'):
             port, path = pod['ports'][0]['containerPort'], pod[probe + 'Probe']['httpGet']['path']
             eventually(f'curl -f 127.0.0.1:{port}{path}')
-        api_server = """kube-apiserver --etcd-servers=https://127.0.0.1:2379 --etcd-cafile=ca.crt
-            --etcd-certfile=peer.crt --etcd-keyfile=peer.key
-            --tls-cert-file=peer.crt --tls-private-key-file=peer.key --advertise-address=10.0.0.1
-            --service-cluster-ip-range=10.96.0.0/24 --token-auth-file=../tokens
-            --service-account-issuer=test --service-account-key-file=peer.crt
-            --service-account-signing-key-file=peer.key"""
-        self.background('api', api_server.split(), cwd='etcd-certs')
-        eventually('curl -fk -H "Authorization: Bearer secret" https://127.0.0.1:6443/readyz')
+        self.start_api_server(
+            '--etcd-servers=https://127.0.0.1:2379',
+            '--etcd-cafile=ca.crt',
+            '--etcd-certfile=peer.crt',
+            '--etcd-keyfile=peer.key',
+        )
         self.overlay('/etc', '/etc')
         sh(
-            f"""kubectl() {{ HOME=$PWD command kubectl -s https://127.0.0.1:6443 """
-            f"""--certificate-authority etcd-certs/ca.crt \\
-                            --token secret "$@"; }}
+            f"""{KUBECTL}
                kubectl -n kube-system create serviceaccount default
                mkdir -p /etc/kubernetes/manifests
                sed 's/image: .*/image: etcd/' deploy/kubernetes/etcd.yaml """

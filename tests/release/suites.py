@@ -241,7 +241,8 @@ def packages_quick():
     run('tools/dev', 'install_dependencies', 'package_tests')
     run('tools/package', *(f'--only={kind}' for kind in ('archive', 'image', 'deb', 'rpm')))
     tests = 'amd64_artifacts', 'debian_package_serves', 'any_user', 'checksums', 'key_exchanges'
-    path = f'{prepare("building etcd", golang.build_etcd)}:{os.environ["PATH"]}'
+    etcd = prepare('building etcd', golang.build_etcd)
+    path = f'{etcd}:{conda.kubernetes()}:{os.environ["PATH"]}'
     selection = (f'-k{test}' for test in tests)
     run('tools/dev', 'package_tests', debian.bare_root(12), *selection, PATH=path)
 
