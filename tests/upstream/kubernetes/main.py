@@ -51,6 +51,9 @@ TIMED = {
     'etcd3': ['TestCompact'],
 }
 ATTEMPTS = 5
+# This test uses a mock instead of a server. On a busy machine it can see its cache ready for a
+# moment, and its panic then ends all tests of the package.
+RACES_WITHOUT_SERVER = '^TestWatchNotHangingOnStartupFailure$'
 
 interrupted = threading.Event()  # Ends the running tests when the command exits.
 
@@ -160,7 +163,7 @@ class Suite:
 def check_package(suite, args):
     """Runs the selected tests of one package. Returns the result of each test and subtest."""
     if args.run or args.etcd or suite.name != 'delegator':
-        return suite.check('', f'-test.run={args.run or ""}')
+        return suite.check('', f'-test.run={args.run or ""}', f'-test.skip={RACES_WITHOUT_SERVER}')
     results = suite.check('', f'-test.skip={NEEDS_IDLE_CACHE}')
     idle = suite.check(
         '-no-follow-ups', f'-test.run={NEEDS_IDLE_CACHE}', server_flags=NO_FOLLOW_UPS
