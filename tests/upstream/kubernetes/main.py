@@ -51,8 +51,8 @@ TIMED = {
     'etcd3': ['TestCompact'],
 }
 ATTEMPTS = 5
-# This test uses a mock instead of a server. On a busy machine it can see its cache ready for a
-# moment, and its panic then ends all tests of the package.
+# This test of `cacher` uses a mock instead of a server. On a busy machine it can see its cache
+# ready for a moment, and then panics. It runs by itself, so that it cannot end the other tests.
 RACES_WITHOUT_SERVER = '^TestWatchNotHangingOnStartupFailure$'
 
 interrupted = threading.Event()  # Ends the running tests when the command exits.
@@ -124,6 +124,16 @@ class Suite:
                 print(f'--- {result}: {name}; see {log}')
         return results
 
+    def check_racing_test(self):
+        """Like check(), for RACES_WITHOUT_SERVER. Exits if it panics in each of ATTEMPTS runs."""
+        for attempt in range(1, ATTEMPTS + 1):
+            try:
+                return self.check(f'-race-{attempt}', f'-test.run={RACES_WITHOUT_SERVER}')
+            except SystemExit:
+                if attempt == ATTEMPTS or interrupted.is_set():
+                    raise
+                print(f'{RACES_WITHOUT_SERVER} ended abnormally; trying it again')
+
     def check_that_the_cache_is_only_fresher(self):
         """Runs NEEDS_IDLE_CACHE with follow-up notifications.
 
@@ -162,8 +172,10 @@ class Suite:
 
 def check_package(suite, args):
     """Runs the selected tests of one package. Returns the result of each test and subtest."""
+    if suite.name == 'cacher' and not args.run:
+        return suite.check('', f'-test.skip={RACES_WITHOUT_SERVER}') | suite.check_racing_test()
     if args.run or args.etcd or suite.name != 'delegator':
-        return suite.check('', f'-test.run={args.run or ""}', f'-test.skip={RACES_WITHOUT_SERVER}')
+        return suite.check('', f'-test.run={args.run or ""}')
     results = suite.check('', f'-test.skip={NEEDS_IDLE_CACHE}')
     idle = suite.check(
         '-no-follow-ups', f'-test.run={NEEDS_IDLE_CACHE}', server_flags=NO_FOLLOW_UPS
