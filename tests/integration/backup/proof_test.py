@@ -210,7 +210,10 @@ class ShadowTest(ProofTestCase):
 
         wait_until(has_copied, shadow.log_tail, interval=0.1)
         self.server.ctl('role', 'add', 'second')  # The shadow takes one snapshot an hour for that.
-        expect_backups_fail(shadow, "lack a change of etcd's users")
+        # The target may still record the first change as missing, so the time must be the second's.
+        wait_until(lambda: shadow.verdict().get('users_outdated'), shadow.log_tail, interval=0.1)
+        since = time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(shadow.verdict()['users_time']))
+        expect_backups_fail(shadow, f"change of etcd's users or roles that was made after {since}")
         self.assertIn('--despite-doubts', self.site.restore_error())
         self.assertEqual(self.read_backups('password', '--despite-doubts'), 'first\n')
 
