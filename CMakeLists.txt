@@ -42,6 +42,11 @@ set(MAINSTAY_SANITIZER "" CACHE STRING "Sanitizer to build with: address (includ
 find_program(CCACHE ccache)
 if(CCACHE)
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE})
+  # Without a base directory, ccache compiles everything again for each new checkout. It changes the
+  # paths in the object files, so the packages, which must be the same without ccache, have none.
+  if(NOT MAINSTAY_OPTIMIZE_ALL)
+    list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1)
+  endif()
 endif()
 
 include(tools/cmake/mainstay.cmake)

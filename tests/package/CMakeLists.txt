@@ -4,6 +4,8 @@ mainstay_script_test(hardening hardening_test.py)
 if(NOT CMAKE_CROSSCOMPILING)
   mainstay_script_test(server_only server_only_test.sh
     ARGS -DCMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH} -DBoost_USE_STATIC_LIBS=${Boost_USE_STATIC_LIBS} EXTENDED)
+  mainstay_script_test(compiler_cache compiler_cache_test.sh
+    ARGS -DCMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH} -DBoost_USE_STATIC_LIBS=${Boost_USE_STATIC_LIBS} EXTENDED)
 endif()
 
 mainstay_add_test(reference_pages COMMAND ${CMAKE_SOURCE_DIR}/tools/dev write_reference --check ${CMAKE_BINARY_DIR}/bin EXTENDED)
