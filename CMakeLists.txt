@@ -41,10 +41,13 @@ set(MAINSTAY_SANITIZER "" CACHE STRING "Sanitizer to build with: address (includ
 
 find_program(CCACHE ccache)
 if(CCACHE)
+  set(CMAKE_C_COMPILER_LAUNCHER ${CCACHE})
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE})
-  # Without a base directory, ccache compiles everything again for each new checkout. It changes the
-  # paths in the object files, so the packages, which must be the same without ccache, have none.
-  if(NOT MAINSTAY_OPTIMIZE_ALL)
+  # Without a base directory, ccache compiles everything again for each new checkout. Two cases get none:
+  # - The packages must be the same without ccache, but a base directory changes the paths in object files.
+  # - ccache 4.7 leaves a path that needs escaping in its dependency files. Ninja would then watch the
+  #   files of another checkout, and miss changes in this one.
+  if(NOT MAINSTAY_OPTIMIZE_ALL AND "${CMAKE_SOURCE_DIR}${CMAKE_BINARY_DIR}" MATCHES "^[-+./0-9A-Z_a-z]+$")
     list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_BASEDIR=${CMAKE_SOURCE_DIR} CCACHE_NOHASHDIR=1)
   endif()
 endif()

@@ -2,7 +2,8 @@
 # Usage: compiler_cache_test.sh BIN_DIR [CMAKE_OPTION...]
 #
 # Checks that a new checkout takes its object files from the ccache that another checkout has filled,
-# and that the build of the packages gives the same object file with and without ccache.
+# and still notices changes to its own files. The build of the packages must give the same object file
+# with and without ccache.
 set -euo pipefail
 shift
 options=("$@")
@@ -22,10 +23,21 @@ build_library() {
   cmake --build "$1/build/$2" --target ms_lazy_curl
 }
 
+# expect_rebuild CHECKOUT: fails unless the build in CHECKOUT notices an error in the library's source.
+expect_rebuild() {
+  echo '#error' >>"$1/src/base/fetch/lazy_curl.cc"
+  if cmake --build "$1/build/release" --target ms_lazy_curl >/dev/null; then echo "$1 missed a change"; exit 1; fi
+}
+
 build_library "$work/first" release
 ccache --zero-stats
 build_library "$work/another/second" release
 ccache --print-stats | grep -Px '(direct|preprocessed)_cache_hit\t1' || { echo "the second checkout missed the cache"; exit 1; }
+expect_rebuild "$work/another/second"
+
+build_library "$work/first copy" release
+build_library "$work/second copy" release
+expect_rebuild "$work/second copy"
 
 build_library "$work/cached" optimized
 CCACHE_DISABLE=1 build_library "$work/uncached" optimized

@@ -20,9 +20,10 @@ function(mainstay_build_from_source name library)
     CMAKE_ARCHIVE_OUTPUT_DIRECTORY=${static_dir}/lib/${name} CMAKE_TOOLCHAIN_FILE=${CMAKE_TOOLCHAIN_FILE})
   # CMake 4 otherwise refuses the sources of Debian 12, which ask for the policies of older versions.
   list(APPEND settings CMAKE_POLICY_VERSION_MINIMUM=3.5)
+  # The launcher for C++ may be a list, which would split the setting.
   foreach(language C CXX)
     list(APPEND settings "CMAKE_${language}_FLAGS=-O2 -DNDEBUG -D_GLIBCXX_ASSERTIONS ${flags}"
-      CMAKE_${language}_COMPILER_LAUNCHER=${CMAKE_CXX_COMPILER_LAUNCHER})
+      CMAKE_${language}_COMPILER_LAUNCHER=${CMAKE_C_COMPILER_LAUNCHER})
   endforeach()
   list(TRANSFORM settings PREPEND -D)
   set(archive ${static_dir}/lib/${name}/lib${library}.a)
