@@ -1,13 +1,20 @@
 #include "shadow/kinship.h"
 
+#include <algorithm>
 #include <string>
 
-namespace mainstay::shadow {
+#include "base/common/error_table.h"
 
-StatusOr<backup::Comparison> CompareWithEtcd(const mvcc::ReadView& copy, Endpoint& endpoint) {
+namespace mainstay::shadow {
+namespace {
+
+// Like CompareWithEtcd(), but reads none of etcd's revisions before `oldest`.
+StatusOr<backup::Comparison> CompareFrom(int64_t oldest,
+                                         const mvcc::ReadView& copy,
+                                         Endpoint& endpoint) {
   constexpr int64_t kEtcdWitnesses = 16;
-  backup::StoreReader etcd{.revision = endpoint.observation().position.revision};
-  MS_ASSIGN_OR_RETURN(etcd.compact_revision, endpoint.ReadCompaction(0));
+  backup::StoreReader etcd{.revision = endpoint.observation().position.revision,
+                           .compact_revision = oldest};
   if (etcd.compact_revision > etcd.revision) {
     return Unavailable("etcd has compacted while it was compared with the shadow's copy");
   }
@@ -34,6 +41,23 @@ StatusOr<backup::Comparison> CompareWithEtcd(const mvcc::ReadView& copy, Endpoin
   }
   MS_ASSIGN_OR_RETURN(const backup::Sample own, backup::Sampler().Take(copy));
   return backup::Compare(own, backup::StoreReaderOf(copy), theirs, etcd);
+}
+
+}  // namespace
+
+StatusOr<backup::Comparison> CompareWithEtcd(const mvcc::ReadView& copy, Endpoint& endpoint) {
+  MS_ASSIGN_OR_RETURN(const int64_t before, endpoint.ReadCompaction(0));
+  StatusOr<backup::Comparison> found = CompareFrom(before, copy, endpoint);
+  if (EtcdErrorOf(found.status()) != Error::kCompacted) {
+    return found;
+  }
+  // The comparison reads at etcd's oldest revision, so any compaction ends it. Repeating it could
+  // fail until the shadow has a gap. It goes on as if etcd had compacted as far as it can without
+  // causing one, or up to its last revision if the gap exists already.
+  MS_ASSIGN_OR_RETURN(const int64_t after, endpoint.ReadCompaction(0));
+  const int64_t last = endpoint.observation().position.revision;
+  const int64_t oldest = after <= copy.revision() ? std::min(copy.revision(), last) : last;
+  return CompareFrom(std::max(after, oldest), copy, endpoint);
 }
 
 bool FitsGap(const backup::Comparison& found, bool is_faulty) {

@@ -30,6 +30,7 @@ class Link(Background, socketserver.ThreadingTCPServer):
         self.received = 0  # The bytes that etcd has sent.
         self.forgery = None  # A pair of bytes. The second replaces the first in etcd's responses.
         self.trigger = None  # Bytes, and a function that is called once when etcd sends them.
+        self.before_call = lambda call: None  # Gets each Call before etcd does.
         self._cut_at = None
         self._passes = threading.Event()
         self._passes.set()
@@ -122,4 +123,6 @@ class Link(Background, socketserver.ThreadingTCPServer):
     def _record(self, headers):
         text = headers.get('grpc-timeout')
         timeout = int(text[:-1]) * _SECONDS[text[-1]] if text else None
-        self.calls.append(Call(headers[':path'].removeprefix('/etcdserverpb.'), timeout))
+        call = Call(headers[':path'].removeprefix('/etcdserverpb.'), timeout)
+        self.calls.append(call)
+        self.before_call(call)
