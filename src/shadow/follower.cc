@@ -78,11 +78,15 @@ Status Follower::CheckContent(Endpoint& endpoint, int64_t copied) {
   if (copied <= 1 || record.is_outvoted || !record.difference.empty() || !p_.server.store_ok()) {
     return absl::OkStatus();
   }
-  MS_ASSIGN_OR_RETURN(const int64_t compaction, endpoint.ReadCompaction(copied - 1));
+  MS_ASSIGN_OR_RETURN(int64_t compaction, endpoint.ReadCompaction(copied - 1));
   if (compaction > copied) {
     return absl::OkStatus();  // That is a gap, whose repair compares the keys.
   }
   MS_ASSIGN_OR_RETURN(const backup::Comparison found, CompareWithEtcd(p_.server.View(), endpoint));
+  if (found.differing_keys == 1) {
+    // The session cannot compare the last revision if etcd has compacted it meanwhile.
+    MS_ASSIGN_OR_RETURN(compaction, endpoint.ReadCompaction(copied - 1));
+  }
   // One wrong key beside an equal last revision is more likely damage, which the auditor judges.
   if (found.differing_keys > (compaction == copied ? 0 : 1)) {
     memory_.broken = {Break::Kind::kOtherHistory,

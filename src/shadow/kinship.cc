@@ -57,7 +57,12 @@ StatusOr<backup::Comparison> CompareWithEtcd(const mvcc::ReadView& copy, Endpoin
   MS_ASSIGN_OR_RETURN(const int64_t after, endpoint.ReadCompaction(0));
   const int64_t last = endpoint.observation().position.revision;
   const int64_t oldest = after <= copy.revision() ? std::min(copy.revision(), last) : last;
-  return CompareFrom(std::max(after, oldest), copy, endpoint);
+  MS_ASSIGN_OR_RETURN(const backup::Comparison narrow,
+                      CompareFrom(std::max(after, oldest), copy, endpoint));
+  // The revisions that it has left out may hold the missing proof, and a refusal would last.
+  const bool is_conclusive =
+      narrow.differs || narrow.is_whole || FitsGap(narrow, /*is_faulty=*/false);
+  return is_conclusive ? narrow : found;
 }
 
 bool FitsGap(const backup::Comparison& found, bool is_faulty) {

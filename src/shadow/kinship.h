@@ -14,8 +14,9 @@
 
 namespace mainstay::shadow {
 
-// Compares `copy` with the member at `endpoint`, as of that member's last observation. If etcd
-// compacts meanwhile, the result rests on fewer of its old revisions. Errors of both are passed on.
+// Compares `copy` with the member at `endpoint`, as of that member's last observation. Errors of
+// both are passed on. If etcd compacts meanwhile, the result rests on fewer of its old revisions. If
+// those decide nothing, it is etcd's error.
 StatusOr<backup::Comparison> CompareWithEtcd(const mvcc::ReadView& copy, Endpoint& endpoint);
 
 // Returns true if `found` fits an etcd that has only gone on while the shadow was away. That takes

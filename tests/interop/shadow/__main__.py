@@ -25,6 +25,7 @@ from . import (
     faults,
     following,
     installers,
+    interrupted,
     other_history,
     second_opinion,
     verdict,
@@ -62,7 +63,7 @@ def load_tests(loader, *_):
     modules = faults, verdict, second_opinion, following, distance, compacted_deletions
     for prefix in ('slow_test_', 'test_') if FULL else ('test_',):
         loader.testMethodPrefix = prefix
-        for module in *modules, backups, other_history, credentials, installers:
+        for module in *modules, backups, other_history, interrupted, credentials, installers:
             for tests_of_class in loader.loadTestsFromModule(module):
                 suite.addTests(tests_of_class)
     return suite

@@ -3,11 +3,10 @@
 import itertools
 
 from tests.harness import Process, paused, wait_until
-from tests.harness.member_state import revision
 from tests.harness.shadow import client_url
 
 from .backups import put_with_lease
-from .fixture import ETCD, LASTING_KEYS, NO_FULL_HASHES, ShadowTestCase, compact, snapshot_calls
+from .fixture import ETCD, NO_FULL_HASHES, ShadowTestCase, compact, snapshot_calls
 from .workload import fill
 
 
@@ -50,38 +49,6 @@ class DistanceTest(ShadowTestCase):
             self.etcd.ctl('defrag')  # etcd updates its size only when it commits.
             self.shadow.start()
             self.assertEqual(snapshot_calls(self.etcd)[0], snapshots)
-
-    def test_it_follows_again_although_etcd_compacts_before_each_of_its_reads(self):
-        def write_history():
-            """Returns the revisions that it writes, which outnumber the shadow's reads."""
-            first = revision(self.etcd) + 1
-            for _ in range(500):
-                self.etcd.put({'filler': 'x'})
-            return list(range(first, revision(self.etcd)))
-
-        def compact_further(call):
-            if call.method == 'KV/Range' and uncompacted:
-                self.etcd.call('kv/compaction', {'revision': uncompacted.pop(0)})
-
-        self.start_etcd()
-        self.etcd.put(LASTING_KEYS)
-        link = self.create_link()
-        self.start_shadow(NO_FULL_HASHES, urls=[link.url])
-        for has_gap in False, True:
-            if has_gap:
-                self.shadow.stop()
-            uncompacted = write_history()
-            if not has_gap:
-                self.wait_until_current()
-                self.shadow.stop()
-            self.etcd.put({'missed': 'key'})
-            link.before_call = compact_further
-            self.shadow.start()
-            link.before_call = lambda call: None
-            self.assertTrue(uncompacted, 'the shadow has waited for the compactions to end')
-            self.assertEqual(snapshot_calls(self.etcd)[0], 2 if has_gap else 1)
-            self.expect_same_keys()
-        self.expect_same_lineage()
 
     def slow_test_snapshots_on_a_slow_link_share_one_part_of_the_quota(self):
         def write(count):
