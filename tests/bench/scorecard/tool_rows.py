@@ -168,6 +168,7 @@ def ctl_with_tls(site):
     with candidate.start() as other:
         url, meter = f'https://{other.leader.address}', Meter(site.member, other.leader)
         last = {'key': harness.encode(site.subset[-1].decode()), 'start_revision': 1}
+        size = harness.ALL_KEYS | {'count_only': True}
 
         def mirror():
             flags = [f'--dest-{flag}={pki / file}' for flag, file in files.items()]
@@ -176,6 +177,8 @@ def ctl_with_tls(site):
                 # Unlike polling, a watch costs the same however long the copy takes.
                 watch = other.leader.begin_call('watch', {'create_request': last})
                 assert any(b'"events"' in line for line in watch.getresponse())
+                # The puts are concurrent, so the last key can overtake a few others.
+                other.wait_until(lambda: int(other.leader.call('kv/range', size)['count']) == count)
                 assert tool.poll() is None, 'make-mirror has ended'
 
         yield 'make-mirror', meter.milliseconds(mirror)
