@@ -95,6 +95,9 @@ Remedy RemedyFor(const Status& error, bool uses_tls, bool has_worked) {
   if (AuthErrorOf(error) == Error::kUserEmpty || AuthErrorOf(error) == Error::kPermissionDenied) {
     return {"give the shadow a --user or a certificate that has etcd's root role", true};
   }
+  if (EtcdErrorOf(error) == Error::kCompacted) {
+    return {"the shadow tries again; if this lasts, compact etcd less often"};
+  }
   // TLS failures have no codes. A wrong guess only ends or repeats a first start that has failed.
   const auto says = [&error](std::string_view text) {
     return Message(error).find(text) != std::string_view::npos;

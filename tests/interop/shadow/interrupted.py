@@ -60,6 +60,7 @@ class InterruptedComparisonTest(ShadowTestCase):
         self.shadow.start()
         self.expect_same_keys()
         self.assertNotIn('keeping the copy', self.shadow.log())
+        self.assertIn('compact etcd less often', self.shadow.log())
 
     def test_one_other_key_is_noticed_if_its_revision_is_compacted_meanwhile(self):
         def compact():
