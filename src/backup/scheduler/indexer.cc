@@ -15,6 +15,9 @@ constexpr int64_t kCutRevisions = 200'000;
 // Waiting cuts keep the disk space of compacted values in use, so they are dropped at these limits.
 constexpr size_t kWaitingCutsMax = 256;
 constexpr std::chrono::minutes kCutWaitMax{10};
+// While so many cuts wait, a compaction waits for kCutCheckPeriod. Otherwise a burst of compactions
+// would reach kWaitingCutsMax, and cause a gap.
+constexpr size_t kEarlyCutsMax = 16;
 // After a timeout, a writer has this long to delete the parts of its table.
 constexpr std::chrono::minutes kCleanupTime{1};
 // The index may outlast the archived WAL by this part of its retention. Tables expire only after a
@@ -24,7 +27,7 @@ constexpr int kImagesPerRetention = 7;
 }  // namespace
 
 Indexer::Indexer(const Environment& env,
-                 const MemberSource& member,
+                 MemberSource& member,
                  const Settings& settings,
                  const Retention& retention,
                  const FrameCodec& codec,
@@ -40,9 +43,11 @@ Indexer::Indexer(const Environment& env,
       backoff_(settings.log_every, std::max(settings.every, settings.log_every)) {
   write_handle_ = env_.start_task("backup-index", write_task_);
   cut_handle_ = env_.start_task("backup-cut", cut_task_);
+  member_.OnCompaction([this] { cut_handle_->Wake(); });
 }
 
 Indexer::~Indexer() {
+  member_.OnCompaction(nullptr);
   Follow({}, 0);
   cut_handle_.reset();
   write_handle_.reset();
@@ -85,6 +90,9 @@ MonoTime Indexer::CutIfDue() {
       wants_cut_ = true;
       return place.timeline == 0 ? kNever : now + settings_.log_every;
     }
+    if (now < next_check_ && cuts_.size() >= kEarlyCutsMax) {
+      return next_check_;
+    }
   }
   member::PinnedState state = member_.Pin();
   const StoreCut cut = StoreCut::Of(state, env_.clock.WallNow());
@@ -103,7 +111,7 @@ MonoTime Indexer::CutIfDue() {
     next_cut_ = now + std::min<MonoTime>(kCutPeriod, settings_.every);
     write_handle_->Wake();
   }
-  return now + kCutCheckPeriod;
+  return next_check_ = now + kCutCheckPeriod;
 }
 
 MonoTime Indexer::WriteIfDue() {

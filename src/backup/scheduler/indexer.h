@@ -4,7 +4,8 @@
 // holds a recent read view, so that a compaction deletes nothing before a cut has it. Another task
 // writes the cuts to the target.
 //
-// Invariants  I1 The deletion of compacted versions begins at most kCutCheckPeriod later than without it.
+// Invariants  I1 A compaction wakes the task that cuts. It waits for that task for at most
+//                kCutCheckPeriod, and that long only in a burst of compactions.
 //             I2 Nothing is indexed from a store that is known to be in doubt. An image follows
 //                each doubt and each change of the writer.
 //             I3 Cuts that the target does not take are dropped. The index then has a gap.
@@ -38,7 +39,7 @@ class Indexer {
  public:
   // Starts the tasks, which do nothing until Follow(). The arguments must outlive the indexer.
   Indexer(const Environment& env,
-          const MemberSource& member,
+          MemberSource& member,
           const Settings& settings,
           const Retention& retention,
           const FrameCodec& codec,
@@ -68,7 +69,7 @@ class Indexer {
   Status CheckMayWrite();
 
   const Environment& env_;
-  const MemberSource& member_;
+  MemberSource& member_;
   const Settings& settings_;
   const IndexPolicy policy_;
   const FrameCodec& codec_;
@@ -79,6 +80,7 @@ class Indexer {
   std::optional<mvcc::ReadView> held_;
   int64_t cut_revision_ = 0;
   MonoTime next_cut_{0};
+  MonoTime next_check_{0};
 
   // These fields are used only by the task that writes.
   std::unique_ptr<objstore::Target> target_;

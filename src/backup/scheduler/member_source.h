@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -57,6 +58,8 @@ class MemberSource {
   virtual void DescribePeers(LineageRecord& /*record*/) const {}
   // Tells the member that the backups have its history up to `revision`.
   virtual void OnArchived(int64_t /*revision*/) {}
+  // Calls `then` whenever a compaction begins. See member::Server::OnCompaction().
+  virtual void OnCompaction(const std::function<void()>& /*then*/) {}
   // Waits until the member has applied every entry that was committed before the call.
   virtual Status CatchUp(const WorkControl& control) = 0;
   // Returns a consistent view of the member's applied state. See member::Server::PinState().

@@ -59,6 +59,8 @@ class ServerAsSource : public MemberSource {
 
   void OnArchived(int64_t revision) override { server_.OnArchived(revision); }
 
+  void OnCompaction(const std::function<void()>& then) override { server_.OnCompaction(then); }
+
   std::string member_names() const override {
     const std::shared_ptr<const membership::View> cluster = server_.Members();
     std::vector<std::string> names;

@@ -184,6 +184,19 @@ Components::~Components() {
 
 // ---- Peers
 
+void Components::OnCompaction(std::function<void()> then) {
+  MutexLock lock(compaction_mu_);
+  on_compaction_ = std::move(then);
+}
+
+void Components::OnCompactionBegun(CompactionBegun begun) {
+  jobs.HashCompaction(std::move(begun));
+  MutexLock lock(compaction_mu_);
+  if (on_compaction_) {
+    on_compaction_();
+  }
+}
+
 void Components::OnMembersChanged() {
   router->SetMembers(PeerMembers());
 }

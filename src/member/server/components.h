@@ -6,12 +6,14 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "base/common/mutex.h"
 #include "base/env/tracked_pool.h"
 #include "member/apply/applier.h"
 #include "member/context/context.h"
@@ -74,6 +76,8 @@ class Components final : public watch::HeaderSource,
   uint64_t DiskBytes() const;
   // Returns the stored alarms, and NOSPACE for this member while its store is full, sorted.
   std::vector<AlarmMember> ActiveAlarms() const;
+  // Implements Server::OnCompaction().
+  void OnCompaction(std::function<void()> then);
 
   // ---- watch::HeaderSource
   ResponseHeader Header() const override {
@@ -96,7 +100,7 @@ class Components final : public watch::HeaderSource,
 
   // ---- ApplyEvents
   void OnOverQuota() override { proposer.RaiseNoSpace(); }
-  void OnCompactionBegun(CompactionBegun begun) override { jobs.HashCompaction(std::move(begun)); }
+  void OnCompactionBegun(CompactionBegun begun) override;
   void BeforePublish(std::string_view entry) override { lineage_guard.BeforePublishEntry(entry); }
   void OnMembersChanged() override;
   void OnRemoved() override { housekeeper.OnRemoved(); }
@@ -188,6 +192,8 @@ class Components final : public watch::HeaderSource,
   const ClusterId cluster_id_;
   MemberMetrics metrics_;
   bool was_short_of_space_ = false;  // Used only on the timer thread.
+  Mutex compaction_mu_;
+  std::function<void()> on_compaction_ ABSL_GUARDED_BY(compaction_mu_);
 };
 
 }  // namespace mainstay::member

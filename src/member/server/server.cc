@@ -256,6 +256,10 @@ void Server::OnNotServing(absl::AnyInvocable<void()> then) {
   parts_->health_monitor.OnNotServing(std::move(then));
 }
 
+void Server::OnCompaction(std::function<void()> then) {
+  parts_->OnCompaction(std::move(then));
+}
+
 bool Server::has_leader() const {
   return parts_->shared.leadership.has_leader();
 }

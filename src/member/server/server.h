@@ -218,6 +218,10 @@ class Server {
   // Returns the table to which a library adds the calls that it serves for other members.
   // REQUIRES: Start() has not been called.
   PeerRoutes& peer_routes();
+  // Calls `then` on the apply thread whenever a compaction has become visible in PinState(). It must
+  // neither block nor call the Server. It replaces the previous function, which has ended when this
+  // method returns. Null only removes that function.
+  void OnCompaction(std::function<void()> then);
 
   // ---- For a shadow (Options::shadow)
   //

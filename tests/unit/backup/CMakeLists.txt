@@ -3,7 +3,7 @@ mainstay_test(backup_test
        format/retention_test.cc
        restore/catalog_test.cc restore/doubts_test.cc restore/eras_test.cc
        restore/proof_test.cc restore/rebuild_test.cc
-       scheduler/replaced_lineages_test.cc
+       scheduler/indexer_test.cc scheduler/replaced_lineages_test.cc
        scheduler/admin_test.cc scheduler/placement_test.cc
        golden_documents_test.cc immutable_target_test.cc settings_test.cc target_errors_test.cc
-  DEPS backup proto snapshot sim_bucket)
+  DEPS backup kube proto snapshot sim_bucket sim_disk)
