@@ -12,12 +12,12 @@ namespace {
 // deltas would compress better, but a restore has to replay the WAL after the last one.
 constexpr std::chrono::minutes kCutPeriod{5};
 constexpr int64_t kCutRevisions = 200'000;
-// Waiting cuts keep the disk space of compacted values in use, so they are dropped at these limits.
-constexpr size_t kWaitingCutsMax = 256;
-constexpr std::chrono::minutes kCutWaitMax{10};
 // While so many cuts wait, a compaction waits for kCutCheckPeriod. Otherwise a burst of compactions
-// would reach kWaitingCutsMax, and cause a gap.
+// could reach kWaitingCutsMax within a second, and cause a gap.
 constexpr size_t kEarlyCutsMax = 16;
+// Waiting cuts keep the disk space of compacted values in use, so they are dropped at these limits.
+constexpr size_t kWaitingCutsMax = kEarlyCutsMax + 256;
+constexpr std::chrono::minutes kCutWaitMax{10};
 // After a timeout, a writer has this long to delete the parts of its table.
 constexpr std::chrono::minutes kCleanupTime{1};
 // The index may outlast the archived WAL by this part of its retention. Tables expire only after a

@@ -5,7 +5,7 @@
 // writes the cuts to the target.
 //
 // Invariants  I1 A compaction wakes the task that cuts. It waits for that task for at most
-//                kCutCheckPeriod, and that long only in a burst of compactions.
+//                kCutCheckPeriod, and that long only while many cuts wait to be written.
 //             I2 Nothing is indexed from a store that is known to be in doubt. An image follows
 //                each doubt and each change of the writer.
 //             I3 Cuts that the target does not take are dropped. The index then has a gap.

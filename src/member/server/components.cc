@@ -182,7 +182,7 @@ Components::~Components() {
   maintenance_pool.Close();
 }
 
-// ---- Peers
+// ---- Compaction
 
 void Components::OnCompaction(std::function<void()> then) {
   MutexLock lock(compaction_mu_);
@@ -196,6 +196,8 @@ void Components::OnCompactionBegun(CompactionBegun begun) {
     on_compaction_();
   }
 }
+
+// ---- Peers
 
 void Components::OnMembersChanged() {
   router->SetMembers(PeerMembers());
