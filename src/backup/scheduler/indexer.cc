@@ -94,10 +94,11 @@ MonoTime Indexer::CutIfDue() {
       return next_check_;
     }
   }
-  member::PinnedState state = member_.Pin();
+  const member::PinnedState state = member_.Pin();
   const StoreCut cut = StoreCut::Of(state, env_.clock.WallNow());
-  // The previous view has kept the versions that the cut needs.
-  held_ = std::move(state.view);
+  // The previous view has kept the versions that the cut needs. An active view would also keep the
+  // index nodes that writes replace, without a limit.
+  held_ = state.view.Hold();
   MutexLock lock(mu_);
   if (place == place_ && (wants_cut_ || now >= next_cut_ || cut.compact_revision > cut_revision_ ||
                           cut.revision >= cut_revision_ + kCutRevisions)) {

@@ -77,7 +77,7 @@ class Indexer {
   const WorkControl control_{[this](size_t) { return CheckMayWrite(); }};
 
   // These fields are used only by the task that cuts.
-  std::optional<mvcc::ReadView> held_;
+  std::optional<mvcc::HeldView> held_;
   int64_t cut_revision_ = 0;
   MonoTime next_cut_{0};
   MonoTime next_check_{0};

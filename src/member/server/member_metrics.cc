@@ -51,7 +51,8 @@ MemberMetrics::MemberMetrics(const Components& member)
                    [&store] { return store.open_views(); });
   AddCallbackGauge(
       "mainstay_readers_waiting",
-      "The number of reads in progress that are waiting for a slow client or in a queue.",
+      "The number of reads in progress that are waiting for a slow client or in a queue. The "
+      "history index counts as one on the member that writes the backups.",
       [&store] { return store.reader_costs().held_views; });
   AddCallbackGauge("mainstay_readers_retained_bytes",
                    "Bytes of memory in outdated key index nodes that reads in progress keep alive.",

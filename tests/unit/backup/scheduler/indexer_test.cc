@@ -44,6 +44,7 @@ class IndexerTest : public member::MemberTest {
  protected:
   void SetUp() override {
     MemberTest::SetUp();
+    options_.held_view_bytes_max = 8 << 10;
     Start();
     Put("key", "first");
     env_.start_task = [this](std::string name, Task& task) {
@@ -108,6 +109,16 @@ TEST_F(IndexerTest, ABurstOfCompactionsLeavesNoGap) {
     ASSERT_EQ(Take(WriteAndCompact(/*physical=*/false)).error, Error::kOk);
     Pass(std::chrono::milliseconds(5));  // Some compactions finish before the index is written.
   }
+  ExpectIndexedAfter(first);
+}
+
+TEST_F(IndexerTest, KeepsNoMoreMemoryAliveThanAWaitingReader) {
+  const int64_t first = Revision();
+  for (int i = 0; i < 200; ++i) {
+    Put(std::to_string(i), "value");
+    ASSERT_LE(server_->store().reader_costs().retained_bytes, options_.held_view_bytes_max);
+  }
+  EXPECT_EQ(Compact(Revision(), /*physical=*/true).error, Error::kOk);
   ExpectIndexedAfter(first);
 }
 
