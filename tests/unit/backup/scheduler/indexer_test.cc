@@ -61,7 +61,8 @@ class IndexerTest : public member::MemberTest {
     Start();
     Put("key", "first");
     env_.start_task = [this](std::string name, Task& task) {
-      return std::make_unique<SleepingTask>(executor_, clock_, stalled_until_, std::move(name), task);
+      return std::make_unique<SleepingTask>(executor_, clock_, stalled_until_, std::move(name),
+                                            task);
     };
     env_.open_target = [this](const std::string&, const std::string&, const WorkControl&) {
       return bucket_.Connect();
