@@ -43,7 +43,7 @@ parser.add_argument(
     '--build',
     type=os.path.abspath,
     default=ROOT / 'build/release',
-    help='a build directory with the programs',
+    help='a build directory with the programs, which only the test of cmake --install needs',
 )
 parser.add_argument(
     '-k',
@@ -80,6 +80,18 @@ def sh(script, inside=(), check=True):
     return done.stdout.strip() if done.returncode == 0 else None
 
 
+def sh_with_programs(script: str) -> str:
+    """Runs a shell script with the programs of the amd64 archive in $PATH, and returns its output.
+
+    A checkout that has only built the packages has no other programs.
+    """
+    return sh(
+        f"""mkdir -p programs; PATH=$PWD/programs/bin:$PATH
+           tar -xzf build/package/mainstay-*-linux-amd64.tar.gz -C programs --strip-components=1
+           {script}"""
+    )
+
+
 def eventually(script, inside=()):
     wait_until(
         lambda: sh(script, inside, check=False) is not None,
@@ -111,7 +123,7 @@ class PackageTest(unittest.TestCase):
         sh(
             f"""mkdir build tests; cp -r {ROOT}/deploy .; cp -r {ROOT}/tests/package tests; """
             f"""ln -s {PACKAGES} build
-               rm -rf deploy/compose/{{ca,certs}}; ln -s {ARGS.build} build/release"""
+               rm -rf deploy/compose/{{ca,certs}}"""
         )
 
     def mount(self, what, where):
@@ -294,7 +306,7 @@ class PackageTest(unittest.TestCase):
     def test_debian_package_serves_an_api_server(self):
         inside = self.booted_debian()
         sh(documented('install-deb'), inside)
-        sh('build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs')
+        sh_with_programs('mainstayutl cert member m1 127.0.0.1 --out etcd-certs')
         self.start_api_server('--etcd-servers=http://127.0.0.1:2379')
         sh(f'{KUBECTL}; kubectl -n kube-system create configmap note --from-literal=text=kept')
         sh(
@@ -480,8 +492,8 @@ class PackageTest(unittest.TestCase):
             for domain in ('m1', 'm2')
         ]
         self.enterContext(dns_server(records, port=53))
-        sh(
-            'build/release/bin/mainstayutl cert server m1 m1 --out root; '
+        sh_with_programs(
+            'mainstayutl cert server m1 m1 --out root; '
             'echo nameserver 127.0.0.1 >root/etc/resolv.conf'
         )
         self.background(
@@ -515,6 +527,7 @@ class PackageTest(unittest.TestCase):
 
     def test_cmake_install(self):
         self.overlay('/opt', '/opt')
+        sh(f'ln -s {ARGS.build} build/release')
         sh(documented('install-build'))
         sh(
             'grep -x ExecStart=/opt/mainstay/bin/mainstay '
@@ -714,7 +727,7 @@ class PackageTest(unittest.TestCase):
     @needs('skopeo', 'umoci', 'docker-compose')
     def test_compose(self):
         self.image()
-        printed = sh('PATH=$PWD/build/release/bin:$PATH\n' + documented('compose'))
+        printed = sh_with_programs(documented('compose'))
         services = yaml.safe_load(re.sub(r'(?m)^Created .*', '', printed))['services']
         for name, service in services.items():
             self.assertIn(f'docker-daemon:{service["image"]}\n', documented('load-image'))
@@ -748,7 +761,7 @@ class PackageTest(unittest.TestCase):
     def test_static_pod(self):
         self.image()
         pod = yaml.safe_load(sh('cat deploy/kubernetes/etcd.yaml'))['spec']['containers'][0]
-        sh('build/release/bin/mainstayutl cert member m1 127.0.0.1 --out etcd-certs')
+        sh_with_programs('mainstayutl cert member m1 127.0.0.1 --out etcd-certs')
         volumes = {mount['mountPath']: mount['name'] for mount in pod['volumeMounts']}
         self.background('member', self.container('pod', '0:0', volumes) + pod['command'])
         for probe in ('startup', 'liveness', 'readiness'):
