@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "undo/entries/object_write.h"
+#include "undo/target.h"
 
 namespace mainstay::undo {
 
@@ -55,8 +56,19 @@ struct NamedEntry {
 };
 // Returns the entry that begins with writes[0], or nullopt if that write is no action. If the entry
 // does not reach the last of `writes`, the operator has chosen a wider range. The result then has all
-// entries of the same tool: those in its namespace if they reach that far, and otherwise all.
+// entries of the same tool: those in its namespace if they reach that far, and otherwise all. A
+// delete names no tool, so a range that begins with an entry of deletes has only such entries.
 std::optional<NamedEntry> FindNamedEntry(std::span<const ObjectWrite> writes);
+
+// Returns the ranges in which FindNamedEntry() finds the actions of `group`, and no other write. That
+// is the entry's own range, unless its writes group differently without those that precede it.
+std::vector<Revisions> RangesOf(std::span<const ObjectWrite> writes, const WriteGroup& group);
+
+// Returns the positions of the deletes that may belong to the entry of deletes `group`, although they
+// have joined the entry of a tool that manages their objects. `groups` are all entries of `writes`.
+std::vector<size_t> FindStrayDeletes(std::span<const ObjectWrite> writes,
+                                     std::span<const WriteGroup> groups,
+                                     const WriteGroup& group);
 
 // The passes of GroupWrites(), each in a file of its own.
 

@@ -122,6 +122,40 @@ void FindBursts(std::span<const ObjectWrite> writes, std::vector<WriteGroup>& gr
   }
 }
 
+// Returns true if `revert --entry` undoes exactly the writes at `actions` when it is given the range
+// from the first of them to the position `last`.
+bool NamesExactly(std::span<const ObjectWrite> writes,
+                  std::span<const size_t> actions,
+                  size_t last) {
+  std::vector<size_t> positions;
+  std::vector<ObjectWrite> seen;
+  for (size_t position = actions.front(); position <= last; ++position) {
+    if (writes[position].role == ObjectWrite::Role::kAction && writes[position].is_object) {
+      positions.push_back(position);
+      seen.push_back(writes[position]);
+    }
+  }
+  return std::ranges::equal(FindNamedEntry(seen).value_or(NamedEntry()).actions, actions, {},
+                            [&positions](size_t found) { return positions[found]; });
+}
+
+// Halves the range of `actions` until each part names only its own writes, as a single revision does.
+void AddRanges(std::span<const ObjectWrite> writes,
+               std::span<const size_t> actions,
+               size_t last,
+               std::vector<Revisions>& ranges) {
+  const int64_t first = writes[actions.front()].revision;
+  if (NamesExactly(writes, actions, last)) {
+    ranges.push_back({first, writes[last].revision});
+  } else if (first == writes[actions.back()].revision) {
+    ranges.push_back({first, first});
+  } else {
+    const size_t half = actions.size() / 2;
+    AddRanges(writes, actions.first(half), actions[half - 1], ranges);
+    AddRanges(writes, actions.subspan(half), actions.back(), ranges);
+  }
+}
+
 }  // namespace
 
 std::vector<WriteGroup> GroupWrites(std::span<const ObjectWrite> writes) {
@@ -144,9 +178,12 @@ std::optional<NamedEntry> FindNamedEntry(std::span<const ObjectWrite> writes) {
     size_t last = 0;
     for (const WriteGroup& group : groups) {
       const Origin other = OriginOf(writes, group);
-      const bool is_wanted = origin.is_undo ? MayCompleteUndo(writes, groups[0], group)
-                                            : reach != kEntry && MayHaveSameTool(origin, other) &&
-                                                  (reach == kTool || ShareNamespace(origin, other));
+      // This keeps the undo of a deletion from reverting the work of the objects' managers.
+      const bool is_alike = origin.is_known || !origin.only_deletes || other.only_deletes;
+      const bool is_wanted = origin.is_undo
+                                 ? MayCompleteUndo(writes, groups[0], group)
+                                 : reach != kEntry && is_alike && MayHaveSameTool(origin, other) &&
+                                       (reach == kTool || ShareNamespace(origin, other));
       if (&group == groups.data() || is_wanted) {
         named.actions.insert(named.actions.end(), group.actions.begin(), group.actions.end());
         last = std::max(
@@ -161,6 +198,49 @@ std::optional<NamedEntry> FindNamedEntry(std::span<const ObjectWrite> writes) {
   }
   std::ranges::sort(named.actions);
   return named;
+}
+
+std::vector<Revisions> RangesOf(std::span<const ObjectWrite> writes, const WriteGroup& group) {
+  const size_t last = std::max(group.last, group.actions.back());
+  const ObjectWrite& first = writes[group.actions.front()];
+  // An undo is found again by its signature and by earlier versions, and a plain key by its request.
+  if (group.is_undo || !first.is_object) {
+    return {{first.revision, writes[last].revision}};
+  }
+  std::vector<Revisions> ranges;
+  AddRanges(writes, group.actions, last, ranges);
+  ranges.erase(std::ranges::unique(ranges).begin(), ranges.end());
+  return ranges;
+}
+
+std::vector<size_t> FindStrayDeletes(std::span<const ObjectWrite> writes,
+                                     std::span<const WriteGroup> groups,
+                                     const WriteGroup& group) {
+  const auto is_delete = [&writes](size_t position) {
+    return writes[position].kind == ObjectWrite::Kind::kDelete;
+  };
+  const Origin origin = OriginOf(writes, group);
+  const int64_t gap_ms = std::chrono::milliseconds(kEntryGap).count(),
+                first_ms = writes[group.actions.front()].time_ms,
+                last_ms = writes[group.actions.back()].time_ms;
+  std::vector<size_t> strays;
+  if (!origin.only_deletes || origin.is_undo || first_ms == 0) {
+    return strays;
+  }
+  for (const WriteGroup& other : groups) {
+    if (other.is_undo || other.undone_by || std::ranges::all_of(other.actions, is_delete)) {
+      continue;
+    }
+    for (const size_t position : other.actions) {
+      const ObjectWrite& write = writes[position];
+      if (is_delete(position) && !write.is_record && origin.spaces.contains(write.scope()) &&
+          first_ms - gap_ms < write.time_ms && write.time_ms < last_ms + gap_ms) {
+        strays.push_back(position);
+      }
+    }
+  }
+  std::ranges::sort(strays);
+  return strays;
 }
 
 }  // namespace mainstay::undo

@@ -477,6 +477,21 @@ class UndoTest(UndeleteTestCase):
         self.assertEqual(output.count('deploy/web'), 1)
         self.assertIn(f'nearby   deploy/web -n shop, entry {first + 1}', output)
 
+    def test_the_command_of_a_deletion_leaves_a_writer_in_its_namespace_alone(self):
+        one, two, live, own = (f'/registry/configmaps/shop/{name}' for name in 'abcd')
+        self.request(*({'key': key, 'manager': 'loader'} for key in (one, two, live)))
+        self.request({'key': two, 'manager': 'writer'}, {'key': own, 'manager': 'writer'})
+        first = self.request(one, two)
+        self.write(live, 'writer', data={'a': 'new'})
+        last = self.request(own)
+        # A slow machine groups these writes differently, and the result must hold there too.
+        (entry,) = (found for found in self.entries() if int(found['first_revision']) == first)
+        self.assertNotIn('revert 1', self.run_ctl('revert', f'--entry={first}-{last}', '--dry-run'))
+        before = self.values().keys()
+        self.run_printed(entry['command'])
+        self.assertEqual(self.read(live)['data'], {'a': 'new'})
+        self.assertEqual(len(self.values().keys() - before), len(entry['writes']))
+
     def test_a_name_is_escaped_in_the_request_that_deletes_it(self):
         self.install_kubectl()
         self.write('/registry/roles/shop/q?y', 'kubectl')

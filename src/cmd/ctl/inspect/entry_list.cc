@@ -130,6 +130,49 @@ std::string ConsequencesOf(const GroupedRows& all, const WriteGroup& group) {
   return Join(parts, ", ");
 }
 
+// Returns the value of --entry that undoes `group` and nothing else.
+std::string RangesText(const GroupedRows& all, const WriteGroup& group) {
+  std::vector<std::string> ranges;
+  for (const undo::Revisions& range : undo::RangesOf(all.writes, group)) {
+    ranges.push_back(RevisionsText(range));
+  }
+  return Join(ranges, ",");
+}
+
+// Returns a sentence that offers the entries of the burst of `group`, or an empty string.
+std::string NearbyAdvice(const GroupedRows& all, const WriteGroup& group) {
+  auto burst = all.groups | std::views::filter([&group](const WriteGroup& other) {
+                 return other.burst == group.burst && !other.undone_by && !other.is_undo;
+               });
+  const auto count = static_cast<size_t>(std::ranges::distance(burst));
+  if (count < 2 || count > kNearbyEntriesMax) {
+    return "";
+  }
+  std::vector<std::string> ranges;
+  for (const WriteGroup& other : burst) {
+    ranges.push_back(RangesText(all, other));
+  }
+  return fmt::format("Nearby: other entries. If they are the same action, use --entry {}.",
+                     Join(ranges, ","));
+}
+
+// Returns a sentence that names the deletes which `group` may lack, or an empty string.
+std::string StrayDeletesAdvice(const GroupedRows& all, const WriteGroup& group) {
+  const std::vector<size_t> strays = undo::FindStrayDeletes(all.writes, all.groups, group);
+  if (strays.empty()) {
+    return "";
+  }
+  std::vector<std::string> revisions;
+  for (const size_t position : strays) {
+    revisions.push_back(std::to_string(all.writes[position].revision));
+  }
+  return fmt::format("Other entries have {} from the same seconds, which may belong here. {}",
+                     Counted(std::ssize(strays), "delete"),
+                     strays.size() > kNearbyEntriesMax
+                         ? "`history --deletes` lists the revisions to add to --entry."
+                         : fmt::format("If so, add {} to --entry.", Join(revisions, ",")));
+}
+
 class EntryLister {
  public:
   EntryLister(const history::Selection& selection, const EntryListOptions& options)
@@ -437,21 +480,13 @@ class EntryLister {
       return;
     }
     const bool is_namespace = selection_.kind == history::Selection::Kind::kNamespace;
-    AdviseOnEntry(selection_.layout, is_namespace ? selection_.name : "", FlagsFor(entry),
-                  *suggestion, group.is_written_again, entry);
-    std::vector<std::string> burst;
-    for (const WriteGroup& other : all.groups) {
-      if (other.burst == group.burst && !other.undone_by && !other.is_undo) {
-        burst.push_back(
-            RevisionsText({all.writes[other.actions.front()].revision,
-                           all.writes[std::max(other.last, other.actions.back())].revision}));
-      }
-    }
-    if (!entry.command().empty() && !group.is_undo && burst.size() > 1 &&
-        burst.size() <= kNearbyEntriesMax) {
-      *entry.mutable_advice() +=
-          fmt::format("{}Nearby: other entries. If they are the same action, use --entry {}.",
-                      entry.advice().empty() ? "" : " ", Join(burst, ","));
+    AdviseOnEntry(selection_.layout, RangesText(all, group), is_namespace ? selection_.name : "",
+                  FlagsFor(entry), *suggestion, group.is_written_again, entry);
+    if (!entry.command().empty() && !group.is_undo) {
+      std::vector<std::string> advice = {entry.advice(), StrayDeletesAdvice(all, group),
+                                         NearbyAdvice(all, group)};
+      std::erase(advice, "");
+      entry.set_advice(Join(advice, " "));
     }
   }
 

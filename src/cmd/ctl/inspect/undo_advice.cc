@@ -55,13 +55,14 @@ bool CanRevert(const history::Cluster& cluster,
 }
 
 void AdviseOnEntry(const kube::Layout& layout,
+                   const std::string& ranges,
                    const std::string& space,
                    const std::string& flags,
                    const undo::Suggestion& suggestion,
                    bool is_built_on,
                    ChangeEntry& entry) {
-  std::string command = "mainstayctl revert --entry " + RevisionsOf(entry) +
-                        (space.empty() ? "" : " -n " + TypedWord(space));
+  std::string command =
+      "mainstayctl revert --entry " + ranges + (space.empty() ? "" : " -n " + TypedWord(space));
   const std::string refusal =
       suggestion.refused.empty()
           ? ""

@@ -21,10 +21,11 @@ bool CanRevert(const history::Cluster& cluster,
                const kube::Layout& layout,
                const mvccpb::Event& write);
 
-// Sets the command and the advice of `entry` from what the planner would do. `space` is the namespace
-// that the list is limited to, and `flags` select the cluster and the lineage in a command that only
-// the advice shows. `is_built_on` is WriteGroup::is_written_again.
+// Sets the command and the advice of `entry` from what the planner would do. `ranges` is the value of
+// --entry, and `space` is the namespace that the list is limited to. `flags` select the cluster and the
+// lineage in a command that only the advice shows. `is_built_on` is WriteGroup::is_written_again.
 void AdviseOnEntry(const kube::Layout& layout,
+                   const std::string& ranges,
                    const std::string& space,
                    const std::string& flags,
                    const undo::Suggestion& suggestion,

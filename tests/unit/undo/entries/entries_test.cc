@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include <map>
+#include <random>
 #include <string>
 #include <vector>
 
@@ -82,6 +83,34 @@ class EntriesTest : public ::testing::Test {
     return actions;
   }
 
+  // Returns the writes that `revert --entry` undoes for `ranges`.
+  Positions Undone(const std::vector<Revisions>& ranges) const {
+    Positions undone;
+    for (const Revisions& range : ranges) {
+      const auto first = static_cast<size_t>(range.first - listed()[0].revision);
+      const auto count = static_cast<size_t>(range.last - range.first + 1);
+      for (const size_t position :
+           FindNamedEntry(listed().subspan(first, count)).value_or(NamedEntry()).actions) {
+        undone.push_back(first + position);
+      }
+    }
+    return undone;
+  }
+
+  // Deletes two objects while a program works in their namespace, and then deletes one of its own.
+  void DeleteBesideAWriter() {
+    for (const char* path : {"configmaps/a/1", "configmaps/a/2", "configmaps/a/live"}) {
+      Put(path, "loader");
+    }
+    BeginHistory();
+    Put("configmaps/a/2", "writer");
+    Put("configmaps/a/own", "writer");
+    Delete("configmaps/a/1");
+    Delete("configmaps/a/2");
+    Put("configmaps/a/live", "writer");
+    Delete("configmaps/a/own");
+  }
+
  private:
   void PutObject(const std::string& path,
                  const std::string& manager,
@@ -151,6 +180,72 @@ TEST_F(EntriesTest, AWiderRangeJoinsTheEntriesOfOneTool) {
   Put("configmaps/a/2", "argocd");
   Put("configmaps/a/1", "kubectl");
   EXPECT_EQ(FindNamedEntry(listed()).value_or(NamedEntry()).actions, (Positions{0, 2}));
+}
+
+TEST_F(EntriesTest, ARangeThatBeginsWithDeletesLeavesTheUpdatesOfTheirManagersAlone) {
+  DeleteBesideAWriter();
+  EXPECT_EQ(Undone({{listed()[2].revision, listed()[5].revision}}), (Positions{2, 3}));
+}
+
+TEST_F(EntriesTest, AnEntryThatGroupsDifferentlyByItselfIsNamedInParts) {
+  DeleteBesideAWriter();
+  const std::vector<WriteGroup> groups = GroupWrites(listed());
+  ASSERT_EQ(groups.size(), 2u);
+  EXPECT_EQ(RangesOf(listed(), groups[0]).size(), 1u);
+  EXPECT_EQ(groups[1].actions, (Positions{2, 3, 5}));
+  EXPECT_EQ(Undone(RangesOf(listed(), groups[1])), (Positions{2, 3, 5}));
+}
+
+TEST_F(EntriesTest, TheRangesOfEachEntryUndoExactlyItsWritesWhileOthersWork) {
+  std::mt19937 random(1);
+  const std::vector<std::string> managers = {"loader", "writer", "kubectl-patch", ""};
+  size_t entries = 0, in_parts = 0;
+  for (int round = 0; round < 200; ++round) {
+    std::vector<std::string> paths;
+    for (int number = 0; number < 16; ++number) {
+      paths.push_back(fmt::format("configmaps/{}/{}-{}", number % 4 ? "a" : "b", round, number));
+      Put(paths.back(), managers[random() % 2], random() % 2 ? kPipeline : "");
+    }
+    BeginHistory();
+    for (int step = 0; step < 25 && !paths.empty(); ++step) {
+      const auto path = paths.begin() + static_cast<int>(random() % paths.size());
+      if (random() % 5 < 2) {
+        Delete(*path);
+        paths.erase(path);
+      } else {
+        Put(*path, managers[random() % managers.size()], random() % 2 ? kPipeline : "");
+      }
+      Pause(random() % 8 == 0 ? 1 : 0);
+    }
+    for (const WriteGroup& group : GroupWrites(listed())) {
+      const std::vector<Revisions> ranges = RangesOf(listed(), group);
+      ASSERT_EQ(Undone(ranges), group.actions) << "round " << round;
+      ++entries;
+      in_parts += ranges.size() > 1 ? 1 : 0;
+    }
+  }
+  EXPECT_GT(in_parts, 0u);
+  EXPECT_LT(in_parts, entries / 4);
+}
+
+TEST_F(EntriesTest, ADeleteThatHasJoinedItsObjectsManagerIsOfferedToTheDeletesBesideIt) {
+  for (const char* path : {"configmaps/a/1", "configmaps/a/early", "configmaps/b/1"}) {
+    Put(path, "writer");
+  }
+  Put("configmaps/a/2", "loader");
+  BeginHistory();
+  Put("configmaps/a/old", "writer");
+  Delete("configmaps/a/early");
+  Pause(3);
+  Put("configmaps/b/live", "writer");
+  Delete("configmaps/b/1");
+  Put("configmaps/a/live", "writer");
+  Delete("configmaps/a/1");
+  Delete("configmaps/a/2");
+  ASSERT_EQ(Actions(), (std::vector<Positions>{{0, 1}, {2, 3}, {4, 5}, {6}}));
+  const std::vector<WriteGroup> groups = GroupWrites(listed());
+  EXPECT_EQ(FindStrayDeletes(listed(), groups, groups[3]), Positions{5});
+  EXPECT_EQ(FindStrayDeletes(listed(), groups, groups[2]), Positions{});
 }
 
 TEST_F(EntriesTest, ADeleteJoinsOnlyAToolThatManagedTheObject) {
