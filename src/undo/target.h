@@ -54,7 +54,8 @@ struct Revisions {
 // A write within the chosen revisions that belongs to another entry.
 struct Nearby {
   std::string key{};
-  Revisions entry{};
+  int64_t revision = 0;
+  bool is_delete = false;
 };
 
 struct Target {

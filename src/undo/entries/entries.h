@@ -65,7 +65,8 @@ std::optional<NamedEntry> FindNamedEntry(std::span<const ObjectWrite> writes);
 std::vector<Revisions> RangesOf(std::span<const ObjectWrite> writes, const WriteGroup& group);
 
 // Returns the positions of the deletes that may belong to the entry of deletes `group`, although they
-// have joined the entry of a tool that manages their objects. `groups` are all entries of `writes`.
+// have joined the entry of a tool that manages their objects. Leaves out objects that have come back.
+// `groups` are all entries of `writes`.
 std::vector<size_t> FindStrayDeletes(std::span<const ObjectWrite> writes,
                                      std::span<const WriteGroup> groups,
                                      const WriteGroup& group);

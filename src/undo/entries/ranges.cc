@@ -1,10 +1,12 @@
 // Relates entries that lack the evidence to be one: those that the operator may want to undo together,
 // and those that the operator has named together.
 #include <algorithm>
+#include <map>
 #include <set>
 
 #include "absl/strings/ascii.h"
 
+#include "kube/content.h"
 #include "undo/entries/entries.h"
 
 namespace mainstay::undo {
@@ -70,6 +72,13 @@ bool MayHaveSameCommand(const Origin& one, const Origin& other) {
          (one.verbs.empty() || other.verbs.empty() || one.verbs == other.verbs);
 }
 
+// Returns true if `deletes` are only deletes, and `other` has the puts of a program. To offer them as
+// one action would revert the work of a program that merely manages the deleted objects.
+bool AreDeletesBesideProgram(const Origin& deletes, const Origin& other) {
+  return deletes.only_deletes && !deletes.is_known && !other.only_deletes && !other.tools.empty() &&
+         std::ranges::none_of(other.tools, kube::IsCommandLineTool);
+}
+
 // Returns true if `other` may be the rest of the undo `first`, which cannot sign an unreadable object.
 bool MayCompleteUndo(std::span<const ObjectWrite> writes,
                      const WriteGroup& first,
@@ -111,7 +120,9 @@ void FindBursts(std::span<const ObjectWrite> writes, std::vector<WriteGroup>& gr
       const bool repeats = std::ranges::any_of(groups[other].actions, [&](size_t position) {
         return writes[position].key == first.key;
       });
-      if (is_near && last.is_object && !repeats &&
+      const bool is_unrelated = AreDeletesBesideProgram(origin, origins[other]) ||
+                                AreDeletesBesideProgram(origins[other], origin);
+      if (is_near && last.is_object && !repeats && !is_unrelated &&
           (may_be_unreadable_part || MayHaveSameCommand(origin, origins[other]))) {
         group.burst = groups[other].burst;
       }
@@ -228,7 +239,7 @@ std::vector<size_t> FindStrayDeletes(std::span<const ObjectWrite> writes,
     return strays;
   }
   for (const WriteGroup& other : groups) {
-    if (other.is_undo || other.undone_by || std::ranges::all_of(other.actions, is_delete)) {
+    if (other.is_undo || std::ranges::all_of(other.actions, is_delete)) {
       continue;
     }
     for (const size_t position : other.actions) {
@@ -239,6 +250,14 @@ std::vector<size_t> FindStrayDeletes(std::span<const ObjectWrite> writes,
       }
     }
   }
+  std::map<std::string_view, size_t> last_puts;  // By key.
+  for (size_t position = 0; position < writes.size() && !strays.empty(); ++position) {
+    if (!is_delete(position)) {
+      last_puts[writes[position].key] = position;
+    }
+  }
+  std::erase_if(strays,
+                [&](size_t position) { return last_puts[writes[position].key] > position; });
   std::ranges::sort(strays);
   return strays;
 }

@@ -200,9 +200,9 @@ StatusOr<std::vector<size_t>> ChooseWrites(history::PastReader& past,
   }
   for (const WriteGroup& other : named.others) {
     for (const size_t position : other.actions) {
+      const ObjectWrite& write = writes[position];
       target.nearby.push_back(
-          {writes[position].key,
-           {writes[other.actions.front()].revision, writes[other.last].revision}});
+          {write.key, write.revision, write.kind == ObjectWrite::Kind::kDelete});
     }
   }
   std::vector<size_t> chosen;
@@ -333,10 +333,11 @@ StatusOr<Target> FindEntries(history::PastReader& past,
         has_run_jobs || (write.resource == "jobs" && write.kind == ObjectWrite::Kind::kCreate &&
                          !write.is_signed_undo);
     std::erase_if(target.nearby, [&write](const Nearby& other) {
-      return other.key == write.key && other.entry.first <= write.revision &&
-             write.revision <= other.entry.last;
+      return other.key == write.key && other.revision == write.revision;
     });
   }
+  // A delete names no manager, so it is the write that most likely belongs to the chosen entries.
+  std::ranges::stable_partition(target.nearby, &Nearby::is_delete);
   builder.Finish(selection.layout);
   if (has_run_jobs) {
     target.notices.push_back({Topic::kJobsHaveRun});

@@ -475,7 +475,7 @@ class UndoTest(UndeleteTestCase):
         self.write(DEPLOYMENT, 'argocd')
         output = self.run_ctl('revert', f'--entry={first}-{first + 1}', '--dry-run')
         self.assertEqual(output.count('deploy/web'), 1)
-        self.assertIn(f'nearby   deploy/web -n shop, entry {first + 1}', output)
+        self.assertIn(f'nearby   deploy/web -n shop, written at revision {first + 1}', output)
 
     def test_the_command_of_a_deletion_leaves_a_writer_in_its_namespace_alone(self):
         one, two, live, own = (f'/registry/configmaps/shop/{name}' for name in 'abcd')
@@ -491,6 +491,21 @@ class UndoTest(UndeleteTestCase):
         self.run_printed(entry['command'])
         self.assertEqual(self.read(live)['data'], {'a': 'new'})
         self.assertEqual(len(self.values().keys() - before), len(entry['writes']))
+
+    def test_a_plan_names_a_nearby_delete_first_and_by_its_own_revision(self):
+        one, live, two = (f'/registry/configmaps/shop/{name}' for name in 'abc')
+        self.request(*({'key': key, 'manager': 'loader'} for key in (one, two, live)))
+        first = self.request(one)
+        last = self.request({'key': live, 'manager': 'writer', 'data': {'a': 'new'}}, two)
+        arguments = 'revert', f'--entry={first}-{last}', '--dry-run'
+        self.assertRegex(
+            self.run_ctl(*arguments),
+            f'nearby +cm/c -n shop, deleted at revision {last}\nnearby +cm/b -n shop, written at',
+        )
+        self.assertEqual(
+            json.loads(self.run_ctl(*arguments, '-w=json'))['nearby'],
+            [{'key': two, 'revision': last}, {'key': live, 'revision': last}],
+        )
 
     def test_a_name_is_escaped_in_the_request_that_deletes_it(self):
         self.install_kubectl()

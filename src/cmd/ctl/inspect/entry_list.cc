@@ -166,11 +166,9 @@ std::string StrayDeletesAdvice(const GroupedRows& all, const WriteGroup& group) 
   for (const size_t position : strays) {
     revisions.push_back(std::to_string(all.writes[position].revision));
   }
-  return fmt::format("Other entries have {} from the same seconds, which may belong here. {}",
-                     Counted(std::ssize(strays), "delete"),
-                     strays.size() > kNearbyEntriesMax
-                         ? "`history --deletes` lists the revisions to add to --entry."
-                         : fmt::format("If so, add {} to --entry.", Join(revisions, ",")));
+  return fmt::format(
+      "Other entries have {} from the same seconds. To undo what belongs here, use --entry {}.",
+      Counted(std::ssize(strays), "delete"), Join(revisions, ","));
 }
 
 class EntryLister {
@@ -439,6 +437,8 @@ class EntryLister {
     const bool is_compacted = first.revision <= unknown_until_ && entry.writes(0).lineage().empty();
     if (!group.undone_by && group.can_be_named && !is_compacted && !first.is_cut_off) {
       first.is_object ? SuggestForObjects(all, group, entry) : SuggestForKeys(first, entry);
+    } else if (group.undone_by) {
+      entry.set_advice(StrayDeletesAdvice(all, group));
     }
     if (!entry.command().empty()) {
       *entry.mutable_command() += FlagsFor(entry);

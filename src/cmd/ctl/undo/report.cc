@@ -301,10 +301,10 @@ std::string UndoReport::NearbyText() const {
   std::string text =
       nearby.empty()
           ? ""
-          : "\nThese writes of other entries stay. To undo one too, add its entry to --entry.\n";
+          : "\nThese writes of other entries stay. To undo one too, add its revision to --entry.\n";
   for (size_t i = 0; i < std::min(nearby.size(), kNearbyLinesMax); ++i) {
-    text += fmt::format("nearby   {}, entry {}\n", NameOf(nearby[i].key),
-                        RevisionsText(nearby[i].entry));
+    text += fmt::format("nearby   {}, {} at revision {}\n", NameOf(nearby[i].key),
+                        nearby[i].is_delete ? "deleted" : "written", nearby[i].revision);
   }
   return text + (nearby.size() > kNearbyLinesMax ? fmt::format("and {} more, which -w json lists\n",
                                                                nearby.size() - kNearbyLinesMax)
@@ -481,10 +481,7 @@ std::string UndoReport::Json() const {
   AddDifferences(out);
   out.Key("nearby").BeginArray();
   for (const undo::Nearby& write : target.nearby) {
-    out.BeginObject()
-        .Add("key", EscapedText(write.key))
-        .Add("entry", RevisionsText(write.entry))
-        .End();
+    out.BeginObject().Add("key", EscapedText(write.key)).Add("revision", write.revision).End();
   }
   return out.Finish() + "\n";
 }

@@ -246,6 +246,25 @@ TEST_F(EntriesTest, ADeleteThatHasJoinedItsObjectsManagerIsOfferedToTheDeletesBe
   const std::vector<WriteGroup> groups = GroupWrites(listed());
   EXPECT_EQ(FindStrayDeletes(listed(), groups, groups[3]), Positions{5});
   EXPECT_EQ(FindStrayDeletes(listed(), groups, groups[2]), Positions{});
+
+  Revert("configmaps/a/2", "undo-1");
+  std::vector<WriteGroup> later = GroupWrites(listed());
+  EXPECT_EQ(FindStrayDeletes(listed(), later, later[3]), Positions{5});
+  Revert("configmaps/a/1", "undo-2");
+  later = GroupWrites(listed());
+  EXPECT_EQ(FindStrayDeletes(listed(), later, later[3]), Positions{});
+}
+
+TEST_F(EntriesTest, DeletesAreOfferedWithThePutsOfKubectlButNotWithThoseOfAProgram) {
+  for (const std::string manager : {"writer", "kubectl-client-side-apply"}) {
+    Put("configmaps/a/1", manager);
+    BeginHistory();
+    Put("configmaps/b/live", manager);
+    Delete("configmaps/a/1");
+    const std::vector<WriteGroup> groups = GroupWrites(listed());
+    ASSERT_EQ(groups.size(), 2u);
+    EXPECT_EQ(groups[1].burst, manager == "writer" ? 1u : 0u);
+  }
 }
 
 TEST_F(EntriesTest, ADeleteJoinsOnlyAToolThatManagedTheObject) {
